@@ -27,7 +27,7 @@ from lib.wire import Connection
 from mcomp.testing import LocalGrid
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1 << 32))
-RELEASE_0_7 = releases.COMMITS["0.7"]
+RELEASE = releases.COMMITS[releases.LAST]
 MACHINES = 0, 1, 2
 COLUMNS = 120  # so that rows span nodes
 SPAWN = multiprocessing.get_context("spawn")
@@ -95,7 +95,7 @@ class Training(contextlib.ExitStack):
 
 
 class MixedGrid(DurableGrid):
-    """The machines in `old` run version 0.7."""
+    """The machines in `old` run the last release."""
 
     def __init__(self, old=()):
         self.old = set(old)
@@ -105,7 +105,7 @@ class MixedGrid(DurableGrid):
         if self.machine_of(node, side) not in self.old:
             return []
         script = 'case $2 in *snapd) old=$1 ;; *) old=$0 ;; esac; shift 2; exec "$old" "$@"'
-        return ["sh", "-c", script, releases.server(RELEASE_0_7), releases.snapshot_process(RELEASE_0_7)]
+        return ["sh", "-c", script, releases.server(RELEASE), releases.snapshot_process(RELEASE)]
 
     def count_updates(self, node):
         with Connection(self.address(node, self.primary(node))) as connection:

@@ -25,7 +25,6 @@ from lib import case
 from lib.gateway import Client
 from lib.grid import Grid
 from lib.names import NamesGrid
-from lib.old_release import OldReleaseRelay
 from lib.python_client import mcomp
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import Connection
@@ -140,22 +139,6 @@ class ManyQueues(Base):
             self.assertLessEqual(self.count_threads(), threads + NEW_THREADS_MAX)
             self.run_job(150, delay=0.1)
             self.follow_queue(100)
-
-
-class OlderServer(Base):
-    @classmethod
-    def setUpClass(cls) -> None:
-        cls.servers = cls.enterClassContext(Grid(nodes=2, **OPTIONS))
-        cls.enterClassContext(OldReleaseRelay(cls.servers, "job_select"))
-        cls.open_queues(FEW)
-
-    def check(self, language: str) -> None:
-        for rank in reversed(range(FEW)):
-            self.queues[rank].put(rank)
-        with self.run_worker(language, self.names):
-            self.expect(list(range(FEW)))
-            for rank in range(FEW):
-                self.run_job(rank)
 
 
 class Rights(Base):

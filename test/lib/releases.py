@@ -10,9 +10,8 @@ import subprocess
 import unittest
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
-from lib.grid import Grid, program
+from lib.grid import program
 
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 COMMITS = {
@@ -81,25 +80,6 @@ def node_package(commit: str) -> str:
     build = os.path.join(top, "build", "release")
     subprocess.run([f"{top}/clients/node/test/run", "--build"], env={**os.environ, "MCOMP_BUILD": build}, check=True)
     return os.path.join(build, "clients", "node", "clients", "node")
-
-
-def start_server_0_4(grid: Grid, node: int = 0) -> None:
-    """Starts version 0.4 in place of a node's server, which must have exited."""
-    grid.servers[node] = grid.launch(node, launcher=_create_launcher_0_4(grid, server("d98959e8"), node))
-    grid.servers[node].wait_notice("READY=1")
-
-
-def start_snapd_0_4(grid: Grid, node: int = 0) -> None:
-    """Like start_server_0_4(), for the node's snapshot process."""
-    grid.snapds[node] = grid.launch_snapd(node, launcher=_create_launcher_0_4(grid, snapshot_process("d98959e8"), node))
-    grid.snapds[node].wait_notice("READY=1")
-
-
-def _create_launcher_0_4(grid: Grid, path: str, node: int) -> list[str]:
-    """Writes the grid's settings for version 0.4. The launcher ignores the command line that the grid appends."""
-    config = Path(grid.path("old.cfg"))
-    config.write_bytes(grid.mcomp("config", "check", "--for", "0.4").stdout)
-    return ["sh", "-c", 'exec "$0" --config "$1" --node "$2"', path, str(config), str(node)]
 
 
 def _build(commit: str, target: str) -> str:

@@ -1,17 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Programs of earlier releases on a grid that grows. Their Python clients run from the sources, but their command lines have to be built.
-foreach(kind Python CommandLine)
-  string(TOLOWER releases-${kind} name)
-  mcomp_add_test(${name} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_legacy_clients.py -k ${kind})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
-    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
-endforeach()
-set_tests_properties(releases-commandline PROPERTIES LABELS "compat/releases;long")
-
-mcomp_add_test(releases-job_records ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_job_records.py)
-set_tests_properties(releases-job_records PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
-  ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
-
+# The last release with this one: its servers, its programs and its client tests.
 mcomp_add_test(releases-rolling_upgrade ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_rolling_upgrade.py)
 set_tests_properties(releases-rolling_upgrade PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
@@ -28,7 +16,7 @@ mcomp_add_test(releases-shared_limiters ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_D
 set_tests_properties(releases-shared_limiters PROPERTIES TIMEOUT 900 LABELS compat/releases SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=870;${python_environment}")
 
-# The client tests of earlier releases, for each language that has a module here: see released_tests.py.
+# The client tests of the last release, for each language that has a module here: see released_tests.py.
 file(GLOB modules CONFIGURE_DEPENDS test_released_*.py)
 foreach(module ${modules})
   string(REGEX REPLACE ".*test_released_(.*)\\.py$" "\\1" language ${module})

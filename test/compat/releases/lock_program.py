@@ -8,13 +8,6 @@ import sys
 import mcomp
 
 
-def take(grid: mcomp.Grid, name: str) -> mcomp.Lock:
-    try:
-        return grid.lock(name, wait=False, lease=30)
-    except mcomp.InvalidArgument:  # a library before 0.5 has created its region, which looks like any other
-        return grid.lock(f"{name}+0", wait=False, lease=30)
-
-
 with mcomp.Grid(sys.argv[1], timeout=float(sys.argv[2])) as grid:
     held = {}
     for line in sys.stdin:
@@ -24,7 +17,7 @@ with mcomp.Grid(sys.argv[1], timeout=float(sys.argv[2])) as grid:
             held.pop(name).release()
         else:
             try:
-                held[name] = take(grid, name)
+                held[name] = grid.lock(name, wait=False, lease=30)
                 result = [held[name].address, held[name].number]
             except mcomp.TimedOut:
                 pass

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs legacy_program.py with the Python client of a release."""
+"""Runs released_program.py with the Python client of a release."""
 
 import json
 import os
@@ -10,17 +10,17 @@ from lib import releases
 
 
 class Refused(Exception):
-    """The legacy program has reported an error."""
+    """The program has reported an error."""
 
 
 class PythonProgram:
-    """One long-running process of legacy_program.py, whose methods it has. A release of None means this version."""
+    """One long-running process of released_program.py, whose methods it has. A release of None means this version."""
 
     def __init__(self, release, where):
         top = releases.sources(release) if release else releases.TOP
         environment = dict(os.environ, PYTHONPATH=os.path.join(top, "clients", "python"))
         self.process = subprocess.Popen(
-            [sys.executable, os.path.join(os.path.dirname(os.path.abspath(__file__)), "legacy_program.py"), where],
+            [sys.executable, os.path.join(os.path.dirname(os.path.abspath(__file__)), "released_program.py"), where],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

@@ -1,19 +1,17 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Clients of all releases compete for the same lock names, through the events that affect the lock table."""
+"""Clients of this version and the last compete for the same lock names, through the events that affect the lock table."""
 
 from __future__ import annotations
 
 import json
 import os
 import random
-import signal
 import subprocess
 import sys
 import unittest
 from collections.abc import Callable
 from dataclasses import dataclass
-from unittest import mock
 
 from lib import case, releases
 from lib.grid import Grid
@@ -26,7 +24,6 @@ from lib.waiting import PATIENCE_S, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.randrange(1 << 32))
 CELLS = 512  # in the lock table of a 1 MiB node
-RIVAL_RELEASES = [commit for release, commit in COMMITS.items() if release != "0.1"]  # 0.1 has no named locks
 
 
 class Rival:
@@ -77,7 +74,7 @@ class Rivals(unittest.TestCase):
     def connect(self, grid: Grid) -> None:
         self.client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
         self.rivals = [
-            Rival(tree, grid) for tree in (releases.TOP, releases.TOP, *map(releases.sources, RIVAL_RELEASES))
+            Rival(tree, grid) for tree in (releases.TOP, releases.TOP, releases.sources(COMMITS[releases.LAST]))
         ]
         for rival in self.rivals:
             self.addCleanup(rival.kill)
@@ -159,17 +156,6 @@ class Rivals(unittest.TestCase):
         grid.wait_for_copies()
         self.check_locks_survive(lambda: grid.kill_second(2))
 
-    def test_takeover_by_an_older_server(self) -> None:
-        grid = self.enterContext(Pairs(nodes=3, start=False))
-        with mock.patch("lib.grid.program", return_value=releases.server(COMMITS["0.4"])):
-            grid.start_second(2)
-        grid.start()
-        self.connect(grid)
-        self.take_new_names()
-        grid.kill(2, signal.SIGTERM)
-        for name in self.grants:
-            self.assertFalse(self.compete(name, self.rivals), name)
-
     def test_restore_and_recoveries(self) -> None:
         grid = self.enterContext(Grid(nodes=2, snapd=True))
         self.connect(grid)
@@ -177,10 +163,6 @@ class Rivals(unittest.TestCase):
         self.take_all_again()
         for choice in ("snapshot", "empty"):
             self.take_snapshot(grid)
-            for name, (*_, grant) in self.grants.items():
-                if grant.address < 1 << 20:  # Version 0.2 puts locks on any node, where they outlive their names.
-                    self.release(name)
-                    wait_until(lambda grant=grant: not self.fence_passes(grant))
             self.client.write(1 << 19, b"changed")  # or the node would recover by itself
             lose_memory(grid, 1)
             grid.start(1)

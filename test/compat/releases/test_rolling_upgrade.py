@@ -2,8 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Servers and snapshot processes of the last release, together with today's."""
 
-import contextlib
-import random
 import signal
 import tempfile
 import unittest
@@ -14,11 +12,7 @@ from running_programs import RunningPrograms
 from lib import case, releases
 from lib.differentials import next_snapshot
 from lib.durable import DurableGrid
-from lib.grid import Grid
-from lib.pairs import Cable
-from lib.python_client import mcomp
-from lib.snapshots import Exchange, File, begin_collection, directory, status
-from lib.waiting import PATIENCE, PATIENCE_S, wait_until
+from lib.waiting import PATIENCE
 
 PREVIOUS = releases.COMMITS[releases.LAST]
 MACHINES = (0, 1, 2)
@@ -71,31 +65,6 @@ class RollingUpgrade(unittest.TestCase):
 
     def test_without_defaults(self) -> None:
         self.check_upgrade_and_return("")
-
-
-class Spool(unittest.TestCase):
-    def test_old_leader_pulls_from_a_spool_for_longer_than_its_timeout(self) -> None:
-        size, old = 32 * MIB, create_old_launcher(releases.COMMITS["0.5"])
-        settings = "interval = 0 copies = 1 preserve_limit = 4MiB"
-        with Grid(nodes=2, segment_size=size, snapd=True, snapshot=settings, launcher=old, start=False) as grid:
-            grid.start()
-            grid.start_snapd(1)
-            cable = self.enterContext(contextlib.closing(Cable(grid.snapshot_port(1))))
-            cable.each_s = 0.025  # 13 s in all
-            config = Path(grid.config)
-            config.write_text(config.read_text().replace(f':{grid.snapshot_port(1)}"', f':{cable.number}"'))
-            grid.snapds[0] = grid.launch_snapd(0, launcher=old)
-            grid.snapds[0].wait_notice("READY=1")
-            data = random.Random(1).randbytes(size - MIB)
-            with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client, Exchange(grid) as exchange:
-                client.write(size, data)
-                self.assertTrue(begin_collection(grid, exchange))
-                client.write(size + 28 * MIB, bytes(3 * MIB))
-                wait_until(lambda: status(grid, 1)["part"]["complete"], what="the capture")
-                client.write(size, bytes(len(data)))
-                answer = exchange.receive()
-            self.assertEqual(answer["status"], "OK", answer["message"])
-            self.assertTrue(File(Path(directory(grid), answer["take_snapshot"]["file"])).image()[size:-MIB] == data)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Programs of each version since 0.3 keep their dictionaries, queues and logs open while these grow, go back in time
+"""Programs of this version and the last keep their dictionaries, queues and logs open while these grow, go back in time
 and are dropped. The memory around the structures then gets new owners, whose bytes must never change."""
 
 import os
@@ -11,12 +11,12 @@ from lib import case
 from lib.grid import Grid
 from lib.memory_loss import lose_memory
 from lib.python_client import mcomp
-from lib.releases import COMMITS
+from lib.releases import COMMITS, LAST
 from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 from python_program import PythonProgram, Refused
 
-RELEASES = {"current": None, "v5": COMMITS["0.5"], "v4": COMMITS["0.4"], "v3": COMMITS["0.3"]}
+RELEASES = {"current": None, "released": COMMITS[LAST]}
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or "1")
 MIB, BLOCK = 1 << 20, 1 << 16
 K = 40 * MIB
@@ -39,7 +39,7 @@ class StaleHandles(unittest.TestCase):
             self.addCleanup(program.close)
             self.writers |= {f"{kind}/{name}": program for kind in ("dict", "jobs", "log")}
         self.create_structures()
-        for name in self.random.sample(sorted(self.writers), 4):  # as in a snapshot of an earlier version
+        for name in self.random.sample(sorted(self.writers), 2):  # as in a snapshot of an earlier version
             self.client.region(name).write(STORED_LENGTH_AT, bytes(16))
         self.assertEqual(take(self.grid)["status"], "OK")
 

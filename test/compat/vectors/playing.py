@@ -181,9 +181,9 @@ class Player:
     def do_hello(self, step):
         grid = self.play.grid
         claims = {"hello": {"protocolVersion": 1, "grid": grid["name"], "segmentSize": grid["segment_size"], "nodes": grid["nodes"],
-                            "nodePlusOne": self.node + 1, "client": "*"}}
+                            "nodePlusOne": self.node + 1, "client": "*", "supportsGrowth": True}}
         named = {"takesFarewell": True, "program": "*", "library": "*", "processId": "*"}
-        more = {"takesFarewell": True}, named, {**named, "supportsGrowth": True}  # of newer clients
+        more = {"takesFarewell": True}, named  # optional fields
         request_id, message, index = self.receive([claims, *({"hello": {**claims["hello"], **one}} for one in more)])
         if index is None:
             raise Fault(f"expected {short(claims)}\n  received {short(message)}")

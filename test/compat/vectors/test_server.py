@@ -46,7 +46,7 @@ class Server(unittest.TestCase):
     def check(self, port, one):
         wanted = one["server"]
         with Client(port) as client:
-            self.assertEqual(client.ask_message(id=1, hello=MCOMP.Hello(protocol_version=1)), ("STATUS_OK", "1"))
+            self.assertEqual(client.ask_message(id=1, hello=MCOMP.Hello(protocol_version=1, supports_growth=True)), ("STATUS_OK", "1"))
             answer = client.ask(stock.hex_bytes(one["hex"]).replace(b"vectors", NAME.encode()))
             self.assertEqual(answer, (f"STATUS_{wanted['status']}", wanted["id"]))
             if wanted["closes"]:

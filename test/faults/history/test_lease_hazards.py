@@ -16,7 +16,7 @@ import unittest
 from pathlib import Path
 
 from faults.history import history
-from lib import case, releases
+from lib import case
 from lib.clock import BootClock
 from lib.durable import DurableGrid
 from lib.pairs import Cable
@@ -60,12 +60,11 @@ class Link(Cable):
 
 
 class LinkedGrid(DurableGrid):
-    """The home process of NODE and the other servers reach each other only through links. The process `old_side` of
-    NODE runs version 0.5."""
+    """The home process of NODE and the other servers reach each other only through links."""
 
-    def __init__(self, clock: BootClock, old_side: int | None) -> None:
+    def __init__(self, clock: BootClock) -> None:
         super().__init__(nodes=NODE + 1, read_lease=True, server="io_threads = 1")
-        self.clock, self.old_side = clock, old_side
+        self.clock = clock
         self.links: dict[tuple[int, int], Link] = {}  # by the process that they lead to
 
     def config_of(self, node: int, side: int) -> str:
@@ -76,16 +75,9 @@ class LinkedGrid(DurableGrid):
                 port = self.address(*peer)[1]
                 self.links[peer] = self.links.get(peer) or Link(port)
                 text = text.replace(f':{port}"', f':{self.links[peer].number}"')
-        if (node, side) == (NODE, self.old_side):
-            text = text.replace("read_lease = true", "")
         path = path.with_name(f"{node}-{side}.cfg")
         path.write_text(text, encoding="utf-8")
         return str(path)
-
-    def launcher_of(self, node: int, side: int) -> list[str]:
-        if (node, side) == (NODE, self.old_side):
-            return ["sh", "-c", 'shift; exec "$0" "$@"', releases.server(releases.COMMITS["0.5"])]
-        return self.launcher
 
     def daemon_environment(self, node: int, side: int) -> dict[str, str]:
         environment = super().daemon_environment(node, side)
@@ -99,15 +91,15 @@ class LinkedGrid(DurableGrid):
 
 
 class Hazards(unittest.TestCase):
-    def start(self, old_side: int | None = None) -> None:
+    def start(self) -> None:
         self.clock = self.enterContext(contextlib.closing(BootClock()))
-        self.grid = LinkedGrid(self.clock, old_side)
+        self.grid = LinkedGrid(self.clock)
         self.enterContext(self.grid)
         self.backup_link = self.grid.links[NODE, SECOND]
         self.events: list[str] = []
         wait_until(lambda: self.grid.primary(NODE) == HOME, what="the home process to serve")
         self.acquire_lease(HOME)
-        self.assertEqual(self.status(HOME)["leased_reads"] > 0, old_side is None)
+        self.assertGreater(self.status(HOME)["leased_reads"], 0)
 
     def status(self, side: int) -> dict:
         return self.grid.status(NODE, side)
@@ -264,16 +256,6 @@ class Hazards(unittest.TestCase):
             what="the offer to recover the council",
         )
         self.assertIn(b"the council works again", self.grid.mcomp("recover", "--yes", "council").stdout)
-        self.isolate_primary()
-        self.check_takeover()
-
-    def test_backup_of_version_0_5(self) -> None:
-        self.start(old_side=SECOND)
-        self.isolate_primary()
-        self.check_takeover()
-
-    def test_primary_of_version_0_5(self) -> None:
-        self.start(old_side=HOME)
         self.isolate_primary()
         self.check_takeover()
 

@@ -331,6 +331,9 @@ class Session(unittest.TestCase):
 
     def test_version_zero_is_refused(self):
         self.assertEqual(self.hello(protocol_version=0)["status"], "FAILED_PRECONDITION")
+        refusal = self.hello(protocol_version=1, supports_growth=False)
+        self.assertEqual(refusal["status"], "FAILED_PRECONDITION")
+        self.assertIn("upgrade its mcomp library", refusal["message"])
 
     def test_before_hello_only_status_is_answered(self):
         with Connection(self.grid.port(2), hello=False) as node:

@@ -57,7 +57,7 @@ class StockProtobuf(unittest.TestCase):
 
     def test_every_operation(self):
         pb, k = self.pb, 1 << 20
-        hello = self.ask(1, hello=pb.Hello(protocol_version=1, grid=self.grid.name, segment_size=k, nodes=2, node_plus_one=2, client="stock"))
+        hello = self.ask(1, hello=pb.Hello(protocol_version=1, supports_growth=True, grid=self.grid.name, segment_size=k, nodes=2, node_plus_one=2, client="stock"))
         self.assertEqual((hello.status, hello.hello.node, hello.WhichOneof("result")), (pb.STATUS_OK, 1, "hello"))
         written = self.ask(2**64 - 1, write=pb.Write(address=k + 3, data=b"stock protobuf"))
         self.assertEqual((written.status, written.WhichOneof("result")), (pb.STATUS_OK, "write"))
@@ -76,7 +76,7 @@ class StockProtobuf(unittest.TestCase):
         self.assertEqual(self.ask(8, read=pb.Read(address=k, length=k)).read.data[3:17], b"STOCK protobuf")
 
     def test_responses_hold_no_unknown_fields(self):
-        response = self.ask(1, hello=self.pb.Hello(protocol_version=1))
+        response = self.ask(1, hello=self.pb.Hello(protocol_version=1, supports_growth=True))
         again = self.pb.Response()
         again.CopyFrom(response)
         again.DiscardUnknownFields()

@@ -8,7 +8,7 @@ import pathlib
 import re
 import signal
 
-from lib import case, releases
+from lib import case
 from lib.gateway import SERVICE, Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
 from lib.snapshots import Exchange, take
@@ -309,47 +309,6 @@ class WithoutUsers(GatewayCase):
             )
             self.assertEqual({line.split()[-1] for line in lines}, {"via=gateway"})
             self.assertRegex(grid.mcomp("clients").stdout.decode(), r"(?m)^via gateway +gRPC gateway +\d+ +unix ")
-
-
-class PreviousRelease(RightsCase):
-    """Its processes do not know Impersonate, and would serve the gateway as a node."""
-
-    def test_no_call_reaches_an_old_process(self):
-        server, snapshot_process = (
-            ["/bin/sh", "-c", 'shift; exec "$0" "$@"', build("5ace7b0")]
-            for build in (releases.server, releases.snapshot_process)
-        )
-        for node in range(2):
-            self.grid.kill_snapd(node, signal.SIGTERM)
-            self.grid.snapds[node] = self.grid.launch_snapd(node, launcher=snapshot_process)
-            self.grid.snapds[node].wait_notice("READY=1")
-        too_old = {Status.UNIMPLEMENTED: r"node \d runs an older version: upgrade the servers first"}
-        for old in (1, 0):  # the node with the directory, then the one with the data
-            self.restart_server(old, server)
-            self.restart_server(1 - old, [])
-            for who in ("nobody", "clerk"):
-                self.assert_all_refused(
-                    self.connect(who, 1 - old), too_old | {Status.PERMISSION_DENIED: f"user {who} may not"}
-                )
-        self.assertRegex(
-            self.grid.mcomp("doctor", check=False).stdout.decode(),
-            r"hint +versions +node 0 runs mcompd/0\.3\.0, but node 1 runs mcompd/",
-        )
-        admin = self.connect(node=1)
-        for method in sorted(set(self.requests) - OPEN_TO_ALL - {"DropResource"}):
-            with self.subTest(f"{method} by an administrator"):
-                status, message, not_applied = attempt(admin, method, **self.requests[method][0])
-                self.assertEqual((status, not_applied), (Status.UNIMPLEMENTED, True), message)
-                self.assertIn("runs an older version: upgrade the servers first", message)
-        # The name is removed on node 1, but the drop is incomplete until node 0 has started a new region epoch.
-        status, message, not_applied = attempt(admin, "DropResource", region="r")
-        self.assertEqual((status, not_applied), (Status.UNKNOWN, False))
-        self.assertIn("node 0 runs an older version", message)
-
-    def restart_server(self, node, launcher):
-        self.grid.kill(node, signal.SIGTERM)
-        self.grid.servers[node] = self.grid.launch(node, launcher=launcher)
-        self.grid.servers[node].wait_notice("READY=1")
 
 
 if __name__ == "__main__":

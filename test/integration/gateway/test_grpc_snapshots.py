@@ -402,9 +402,7 @@ class Errors(SnapshotCase):
                     frame(encode("Response", {"id": request["id"], "status": STATUS["UNIMPLEMENTED"]}, SCHEMA))
                 )
                 self.assertEqual(connection.recv(4096), b"")
-            self.assert_refused(
-                Status.UNIMPLEMENTED, "node 0 runs an older version: upgrade the servers first", call.result
-            )
+            self.assert_refused(Status.UNIMPLEMENTED, "node 0", call.result)
 
     def test_each_method_has_the_rights_of_its_caller(self):
         with Grid(nodes=2, snapd=True, tls=True, start=False) as grid:

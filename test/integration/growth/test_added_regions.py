@@ -1,17 +1,13 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Regions on added nodes, and what the last initial node denies to legacy clients."""
+"""Regions on added nodes."""
 
-import mmap
 import shutil
 import struct
 import unittest
 
 from lib import case
-from lib.grid import SHARED_MEMORY
 from lib.splitting import (
-    DROPPED,
-    ENTRY_BYTES,
     EXTENDED,
     HEADER_BYTES,
     MIB,
@@ -21,25 +17,14 @@ from lib.splitting import (
     find_entry,
     grow,
     header_address,
-    parts_of,
     read_bytes,
     read_directory,
     slot_address,
-    stop_migrations,
 )
-from lib.wire import Connection
 
 K = 8 * MIB
 DIRECTORY_BYTES = 256 << 10
 COMMITTED, ABORTED = 1, 3
-
-
-def legacy_view(entry):
-    """Returns the entry as a legacy client writes it back: without the flags and fields that it does not know."""
-    stored = bytearray(entry.stored)
-    struct.pack_into("<I", stored, 12, entry.flags & 3)
-    stored[76:80], stored[208:] = bytes(4), bytes(48)
-    return stored
 
 
 class AddedRegions(unittest.TestCase):
@@ -50,9 +35,6 @@ class AddedRegions(unittest.TestCase):
         done = self.grid.mcomp(*arguments, check=False)
         self.assertNotEqual(done.returncode, 0, arguments)
         return done.stderr.decode()
-
-    def legacy(self, node=1):
-        return self.enterContext(Connection(self.grid.port(node), hello="legacy"))
 
     def assert_denied(self, response):
         self.assertEqual(response["status"], "FAILED_PRECONDITION", response)
@@ -72,17 +54,6 @@ class AddedRegions(unittest.TestCase):
                 ],
             },
         )
-
-    def assert_legacy_cannot_change(self, entry):
-        dropped, grown = legacy_view(entry), legacy_view(entry)
-        struct.pack_into("<I", dropped, 8, DROPPED)
-        struct.pack_into("<Q", grown, 24, struct.unpack_from("<Q", grown, 24)[0] + 4096)
-        legacy, address = self.legacy(), slot_address(self.grid, entry.slot)
-        for stored in (dropped, grown, bytes(ENTRY_BYTES)):
-            self.assert_denied(self.store_entry(legacy, entry.slot, stored))
-        self.assert_denied(legacy.call("write", address=address + ENTRY_BYTES - 1, data=b"x"))
-        self.assert_denied(legacy.call("fetch_add", address=address + 24, delta=1))
-        self.assertEqual(find_entry(self.grid, entry.name).stored, entry.stored)
 
     def test_create_grow_and_drop(self):
         grid = self.grid
@@ -145,54 +116,6 @@ class AddedRegions(unittest.TestCase):
         grid.mcomp("region", "drop", "last")
         grid.mcomp("region", "create", "last", K - DIRECTORY_BYTES, "--node", 2)
         self.assertNotRegex(grid.mcomp("doctor", check=False).stdout, b"capacity .*placeholder")
-
-    def test_legacy_clients_and_an_extended_region(self):
-        grid = self.grid
-        grid.mcomp("region", "create", "near", "4KiB", "--node", "1")
-        header = read_bytes(grid, header_address(grid), HEADER_BYTES)
-        legacy = self.legacy()
-        grid.add_node()
-        grid.mcomp("region", "create", "far", "1MiB", "--node", "2")
-        far, placeholder, near = find_entry(grid, "far"), find_entry(grid, PLACEHOLDER), find_entry(grid, "near")
-        self.assert_legacy_cannot_change(far)
-        self.assert_legacy_cannot_change(placeholder)
-        at = placeholder.address
-        self.assert_denied(legacy.call("read", address=at, length=1))
-        self.assert_denied(legacy.call("read", address=at - 4096, length=8192))
-        self.assert_denied(legacy.call("write", address=at, data=b"x"))
-        self.assert_denied(legacy.call("multi", reads=[{"address": at, "length": 1}]))
-        self.assert_denied(legacy.call("watch", address=at, length=1))
-        self.assert_denied(legacy.call("open_part", part={"address": at, "length": 1}))
-        with (
-            open(f"{SHARED_MEMORY}/mcomp.{grid.name}.1", "rb") as file,
-            mmap.mmap(file.fileno(), 4096, access=mmap.ACCESS_READ) as segment,
-        ):
-            self.assertEqual(struct.unpack_from("<Q", segment, 1416)[0], 1, "reading.needs must turn off direct reads")
-
-        self.assertEqual(legacy.call("write", address=near.address, data=b"x")["status"], "OK")
-        self.assertEqual(
-            legacy.call("read", address=slot_address(grid, far.slot), length=ENTRY_BYTES)["read"]["data"], far.stored
-        )
-        self.assertEqual(self.store_entry(legacy, near.slot, legacy_view(near))["transaction"]["outcome"], COMMITTED)
-        # A client that chose this slot while it was free must be told to read the directory again.
-        self.assertEqual(
-            self.store_entry(legacy, far.slot, legacy_view(near), header)["transaction"]["outcome"], ABORTED
-        )
-
-    def test_legacy_clients_and_a_split_dictionary(self):
-        grid = self.grid
-        grow(grid, "split", keys=800)
-        stop_migrations(grid)
-        parts = parts_of(grid, "split")
-        self.assertGreater(len(parts), 1)
-        for part in parts:
-            self.assert_legacy_cannot_change(part)
-            for part_id in (0, 1):
-                self.assert_denied(
-                    self.legacy(part.address // K).call(
-                        "open_part", part={"address": part.address, "length": part.length, "id": part_id}
-                    )
-                )
 
 
 if __name__ == "__main__":

@@ -535,12 +535,9 @@ class Clients(unittest.TestCase):
                     [word(4), word(1), word(1), word(2)],
                 )
 
-    def test_a_legacy_client_is_sent_away_from_added_nodes_only(self):
+    def test_a_client_is_referred_to_an_added_node(self):
         with Grid(nodes=2) as grid:
             grid.add_node()
-            for node, expected in (0, "OK"), (2, "UNAVAILABLE"):
-                with Connection(grid.port(node), hello=False) as connection:
-                    self.assertEqual(connection.call("hello", protocol_version=1, nodes=2)["status"], expected)
             self.assertEqual(
                 call(grid, 0, "read", address=2 * K, length=1)["wrong_node"]["address"], f"127.0.0.1:{grid.port(2)}"
             )

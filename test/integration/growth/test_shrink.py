@@ -189,18 +189,20 @@ class Rules(ShrinkTestCase):
         self.assertEqual(len(fill(values, 2)) + 1, len(values))
         self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
 
-    def test_idle_clients_of_earlier_releases_follow(self):
-        for commit in "5ace7b0", "d98959e8", "f06ecd02":
-            self.start()
-            environment = {**os.environ, "PYTHONPATH": f"{releases.sources(commit)}/clients/python"}
-            command = [sys.executable, "-c", IDLE_CLIENT, self.grid.config]
-            with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
-                self.assertEqual(client.stdout.readline(), b"open\n")
-                self.grid.mcomp("region", "shrink", "dict/values")
-                neighbour = self.client.create_region("neighbour", 2 * MIB)
-                self.assertLess(neighbour.info.address, 4 * MIB)
-                self.assertEqual(client.communicate()[0], b"700\n")
-            self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
+    def test_idle_clients_of_the_last_release_follow(self):
+        self.start()
+        environment = {
+            **os.environ,
+            "PYTHONPATH": f"{releases.sources(releases.COMMITS[releases.LAST])}/clients/python",
+        }
+        command = [sys.executable, "-c", IDLE_CLIENT, self.grid.config]
+        with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+            self.assertEqual(client.stdout.readline(), b"open\n")
+            self.grid.mcomp("region", "shrink", "dict/values")
+            neighbour = self.client.create_region("neighbour", 2 * MIB)
+            self.assertLess(neighbour.info.address, 4 * MIB)
+            self.assertEqual(client.communicate()[0], b"700\n")
+        self.assertEqual(neighbour.read(0, 2 * MIB), bytes(2 * MIB))
 
     def test_chosen_sizes_and_older_structures_shrink_only_on_command(self):
         self.start()

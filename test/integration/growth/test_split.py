@@ -32,7 +32,6 @@ from lib.splitting import (
     stop_migrations,
 )
 from lib.waiting import PATIENCE_S, wait_until
-from lib.wire import Connection
 
 LARGE = os.environ.get("MCOMP_TEST_LARGE") == "1"
 FOREIGN_KEYS = 2  # a bit of the options, at offset 32 of a dictionary's header
@@ -364,12 +363,6 @@ class Splitting(SplitTestCase):
                 self.assertEqual(
                     json.loads(grid.mcomp_with(served, "dict", "status", "saved", "--json").stdout)["entries"], 3000
                 )
-                first = parts_of(grid, "saved")[0]
-                with Connection(ports[node_of(grid, first)].number, hello="legacy", tls=False) as legacy:
-                    self.assertIn(
-                        "needs a newer mcomp",
-                        legacy.call("open_part", part={"address": first.address, "length": first.length})["message"],
-                    )
             finally:
                 process.kill()
 

@@ -11,7 +11,7 @@ import time
 import unittest
 from collections.abc import Iterable
 
-from lib import case, releases
+from lib import case
 from lib.durable import DurableGrid
 from lib.grid import Grid
 from lib.journaled import PAGE, Journaled
@@ -53,11 +53,6 @@ def wait_for_mark(grid: Grid) -> None:
     wait_until(lambda: time.monotonic() - max(read_status(grid, "journal_unmarked_ms")) / 1000 > begin)
 
 
-def start_version_0_4(grid: Grid, node: int) -> None:
-    releases.start_server_0_4(grid, node)
-    releases.start_snapd_0_4(grid, node)
-
-
 class Idle(unittest.TestCase):
     def assert_moment(self, grid: Grid, moment: str, text: str) -> None:
         """Asserts that the moment is shown without the warning that makes a restore refuse it."""
@@ -78,28 +73,6 @@ class Idle(unittest.TestCase):
             grid.cut_power(0, 1)
             grid.start()
             self.assertEqual(grid.mcomp("read", 0, 5, "--raw").stdout, b"first")
-
-    @case.only_in_full_runs
-    def test_power_cut_with_a_node_of_version_0_4(self) -> None:
-        """Only the old node changes, so the rollback needs the new node's marks. Node 0 leads the marks."""
-        for old, new in ((0, 1), (1, 0)):
-            with self.subTest(old=old), Journaled(nodes=2, root=ASYNC_JOURNAL, snapd=True) as grid:
-                wait_until(lambda: ends_idle(grid.journal(0)) and ends_idle(grid.journal(1)))
-                grid.kill_snapd(old)
-                grid.kill(old, signal.SIGTERM)
-                start_version_0_4(grid, old)
-                for _ in range(HOLE_S + 1):
-                    wait_for_mark(grid)
-                moment = f"@{time.time_ns()}"
-                grid.mcomp("write", old << 20, "--text", "first")
-                for _ in range(3):  # the first mark may precede the write, and the last one may not be synced
-                    wait_for_mark(grid)
-                grid.kill_snapd(old)
-                grid.cut_power(0, 1)
-                grid.start(new)
-                start_version_0_4(grid, old)
-                self.assertEqual(grid.mcomp("read", old << 20, 5, "--raw").stdout, b"first")
-                self.assert_moment(grid, moment, "\0\0\0")
 
     @case.only_in_full_runs
     def test_marks_are_written_only_when_needed(self) -> None:

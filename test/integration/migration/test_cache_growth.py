@@ -4,11 +4,10 @@
 
 import itertools
 import json
-import signal
 import struct
 import unittest
 
-from lib import case, releases
+from lib import case
 from lib.grid import Grid, sanitized
 from lib.python_client import mcomp
 from lib.snapshots import take
@@ -151,31 +150,6 @@ class CacheGrowth(unittest.TestCase):
         self.start(4)
         wait_until(self.crash_during_a_pass, what="a crash during a pass")
         self.assert_full_capacity(12)
-
-    @case.only_in_full_runs
-    def test_version_0_4_serves_it_in_each_phase(self):
-        def replace_server(start):
-            entries = dict(self.cache.items())
-            self.client.close()
-            self.grid.kill(0, signal.SIGTERM)
-            start(self.grid)
-            self.connect(12)
-            self.assertTrue(dict(self.cache.items()) == entries)
-            self.assertTrue(self.cache.get_many(list(entries)) == entries)
-
-        def go_back_and_upgrade_again():
-            replace_server(releases.start_server_0_4)
-            self.put(6 * MIB, LONG)
-            replace_server(Grid.restart)
-            self.assert_full_capacity(12)
-
-        self.start(4)
-        wait_until(self.crash_during_a_pass, what="a crash during a pass")
-        go_back_and_upgrade_again()
-        self.assertTrue(self.is_even())
-        go_back_and_upgrade_again()
-        self.client.region("dict/pages").write(COUNTS_AT + 4, struct.pack("<I", 1))  # as while passes evict
-        go_back_and_upgrade_again()
 
     @unittest.skipIf(sanitized(), "too large for a sanitizer")
     def test_a_full_cache_that_grew_without_migration_becomes_even(self):

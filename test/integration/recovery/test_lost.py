@@ -13,10 +13,8 @@ import os
 import select
 import shutil
 import socket
-import socketserver
 import struct
 import subprocess
-import threading
 import unittest
 import urllib.request
 from collections.abc import Iterable
@@ -29,7 +27,7 @@ from lib.replicated import HOME, ReplicatedGrid
 from lib.snapshots import Exchange, begin_collection, directory, files, take
 from lib.stalls import assert_answered, with_timeout_option
 from lib.waiting import idle, wait_until
-from lib.wire import Connection, frame, take_varint
+from lib.wire import Connection
 
 K = 1 << 20
 NODES = 3
@@ -54,37 +52,6 @@ def refusal(grid: Grid, node: int) -> str:
         response = connection.call("read", address=node * K, length=8)
         assert response["status"] == "UNAVAILABLE", response
         return response["message"]
-
-
-class FirstReleaseProxy(socketserver.ThreadingTCPServer):
-    """A proxy that makes a node look like release 0.1, which does not support the `recover` request."""
-
-    daemon_threads = True
-    RECOVER, UNKNOWN = b"\x9a\x02", b"\x9a\x06"  # protobuf tags of fields 35 and 99
-
-    def __init__(self, port: int) -> None:
-        super().__init__(("127.0.0.1", 0), self.relay)
-        self.port = port
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def relay(self, client: socket.socket, _address: object, _server: object) -> None:
-        with socket.create_connection(("127.0.0.1", self.port)) as node:
-            back = threading.Thread(target=self.forward_responses, args=(node, client))
-            back.start()
-            data = b""
-            while more := client.recv(1 << 16):
-                data += more
-                while (parted := take_varint(data, 0))[0] is not None and len(data) >= sum(parted):
-                    length, at = parted
-                    node.sendall(frame(data[at : at + length].replace(self.RECOVER, self.UNKNOWN)))
-                    data = data[at + length :]
-            node.shutdown(socket.SHUT_WR)
-            back.join()
-
-    @staticmethod
-    def forward_responses(node: socket.socket, client: socket.socket) -> None:
-        while data := node.recv(1 << 16):
-            client.sendall(data)
 
 
 class StalledNodes(contextlib.ExitStack):
@@ -493,21 +460,6 @@ class SomeNodesLost(MemoryLossTestCase):
                 explained,
             )
 
-    def test_recovery_during_an_upgrade(self) -> None:
-        """The data that each choice would lose is also reported for nodes of release 0.1."""
-        with Grid(nodes=NODES, segment_size=K, snapd=True) as grid, FirstReleaseProxy(grid.port(2)) as old:
-            self.lose_node_1(grid)
-            with open(grid.config, encoding="utf-8") as file:
-                config = file.read()
-            with open(grid.config, "w", encoding="utf-8") as file:
-                file.write(config.replace(f":{grid.port(2)}", f":{old.server_address[1]}"))
-            explained = grid.mcomp("recover", check=False).stdout.decode()
-            self.assertIn("node 2 runs an earlier version, which does not report its snapshots", explained)
-            self.assertIn("nodes 0, 2 have their data", explained)
-            self.assertIn("lost on nodes 0, 2, too: 2 pages, 8 KiB", explained)
-            self.assertIn(b"3 of 3 nodes serve", grid.mcomp("recover", "--yes", "snapshot").stdout)
-            old.shutdown()
-
     def test_retention_keeps_the_last_snapshot_before_a_loss(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True, snapshot="interval = 0 keep = 2") as grid:
             kept = []
@@ -640,18 +592,6 @@ class OtherNodesUnchanged(MemoryLossTestCase):
             grid.start(1)
             self.assert_needs_decision(grid, 1)
             self.assertIn(b"lost on node 0, too: up to 256 pages, 1 MiB", grid.mcomp("recover", check=False).stdout)
-
-    def test_node_of_release_0_1_is_assumed_to_have_changed(self) -> None:
-        with Grid(nodes=NODES, segment_size=K, snapd=True) as grid, FirstReleaseProxy(grid.port(2)) as old:
-            self.fill_and_snapshot(grid)
-            lose_memory(grid, 1)
-            with open(grid.config, encoding="utf-8") as file:
-                config = file.read()
-            with open(grid.config, "w", encoding="utf-8") as file:
-                file.write(config.replace(f":{grid.port(2)}", f":{old.server_address[1]}"))
-            grid.start(1)
-            self.assert_needs_decision(grid, 1)
-            old.shutdown()
 
     def test_restoring_node_reports_that_it_cannot_reach_the_lost_one(self) -> None:
         """The restoring node has an outdated address for the lost one, as after a machine was replaced."""

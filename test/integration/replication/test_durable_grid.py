@@ -17,7 +17,7 @@ import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from lib import case, releases, txn
+from lib import case, txn
 from lib.durable import DurableGrid
 from lib.grid import Port, program
 from lib.outage import Clients
@@ -492,19 +492,6 @@ class Switching(unittest.TestCase):
         self.write()
         grid.copies = 1
         self.roll("power cut", "kill", "stop")
-        self.cut_all()
-
-    def test_journals_pass_to_the_previous_release_and_back(self):
-        grid, previous = self.grid, releases.server("5ace7b0")
-        self.end_copies()
-        grid.server = previous
-        self.cut_all()
-        grid.cut_power(*MACHINES)
-        grid.server, grid.copies = None, 2
-        grid.write_config()
-        for node in MACHINES:  # that release has erased the link between their history and the home processes'
-            grid.reset_process(node, SECOND)
-        grid.start_machines(*MACHINES)
         self.cut_all()
 
     def test_copies_off_and_on(self):

@@ -45,7 +45,7 @@ class Refusals(unittest.TestCase):
 
     def test_options_that_conflict_with_second(self) -> None:
         with Pairs(start=False) as grid:
-            self.assertEqual(grid.run("--second", "--downgrade").returncode, 2)
+            self.assertEqual(grid.run("--second", "--restore", "file").returncode, 2)
             done = subprocess.run(
                 [program("mcompd"), "--config", grid.config, "--second"], capture_output=True, text=True, check=False
             )

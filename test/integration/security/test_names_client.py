@@ -8,13 +8,12 @@ from __future__ import annotations
 import contextlib
 import json
 import select
-import signal
 import socket
 import subprocess
 import threading
 import unittest
 
-from lib import case, releases
+from lib import case
 from lib.grid import program
 from lib.names import NamesGrid
 from lib.waiting import PATIENCE_S, wait_until
@@ -257,39 +256,6 @@ class Names(ClientCase):
             if not lost:
                 return
         self.fail("the commands need too many responses")
-
-
-class PreviousRelease(ClientCase):
-    def test_the_client_changes_the_directory_of_an_old_server(self) -> None:
-        launcher = ["/bin/sh", "-c", 'shift; exec "$0" "$@"', releases.server("5ace7b0")]
-        self.grid = self.enterContext(NamesGrid({"ana": 'read = "all"  write = "all"'}, nodes=2, launcher=launcher))
-        self.use_each_kind_of_data("ana")
-        self.assertIn("there is no region", self.error_of("ana", "read", "shop:none", 1))
-
-    def test_the_client_changes_the_directory_while_another_node_is_old(self) -> None:
-        launcher = ["/bin/sh", "-c", 'shift; exec "$0" "$@"', releases.server("5ace7b0")]
-        self.grid = self.enterContext(NamesGrid({}, nodes=2, launcher=launcher))
-        self.grid.kill(1, signal.SIGTERM)
-        self.grid.servers[1] = self.grid.launch(1, launcher=[])
-        self.grid.servers[1].wait_notice("READY=1")
-
-        def use_and_drop() -> bool:
-            address = json.loads(self.run_as("root", "--json", "region", "create", "far", 4096, "--node", 0))["address"]
-            self.run_as("root", "region", "grow", "far", 8192)
-            self.run_as("root", "write", "far", "--text", "x")
-            # fails if node 0 is slow to report its version
-            dropped = self.grid.mcomp_as("root", "region", "drop", "far", check=False)
-            return dropped.returncode == 0 and self.grid.mcomp("read", address, 1, "--raw").stdout == b"\0"
-
-        wait_until(use_and_drop, what="a complete drop")
-
-    def test_an_old_client_uses_the_names_that_exist(self) -> None:
-        old = releases.command_line("5ace7b0")
-        self.grid = self.enterContext(NamesGrid(USERS, nodes=2))
-        self.run_as("shop", "dict", "put", "shop:cart", "apples", "3")
-        self.assertEqual(
-            self.grid.mcomp_as("shop", "dict", "get", "shop.-cart", "apples", executable=old).stdout.strip(), b"3"
-        )
 
 
 if __name__ == "__main__":

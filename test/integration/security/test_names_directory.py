@@ -379,19 +379,6 @@ class Changing(DirectoryCase):
         self.assert_denied(self.change(ranger, {0: entry(1, "new", OWN)}, header(1, 2, 1), zeros))
         self.assertEqual(said(self.change(ranger, {}, empty, zeros)), "COMMITTED")
 
-    def test_a_legacy_client_cannot_drop_a_name_that_matches_a_pattern(self):
-        legacy = self.connect("root", hello="legacy")
-        for entries in (
-            {SHOP: entry(1, "shop-cart", MIB, state=DROPPED)},
-            {SHOP: FREE},
-            {SHOP: entry(1, "other", MIB)},
-            {PRICES: FREE},
-        ):
-            self.assert_denied(self.change(legacy, entries, CHANGED), "upgrade this program", "FAILED_PRECONDITION")
-        self.assertEqual(
-            said(self.change(legacy, {SHOP: entry(1, "shop-cart", MIB, 8192), PAYROLL: FREE}, CHANGED)), "COMMITTED"
-        )
-
     def test_without_patterns_ranges_work_as_before(self):
         ranger = self.connect("ranger")
         self.addCleanup(self.grid.set_users, USERS)

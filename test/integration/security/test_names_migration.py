@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Quotas and rights by name while structures grow, move and split."""
 
-import contextlib
 import itertools
 import random
 import re
@@ -352,10 +351,7 @@ class Maintenance(Case):
             ("dict/shop:d", "dict/shop:c", "jobs/shop:q", "log/shop:l"),
             self.grid.mcomp("log", "read", "shop:l").stdout,
         )
-        for command in "scrub", "unpin":
-            self.assertIn(
-                b"right to write", self.grid.mcomp_as("blog", "region", command, names[0], check=False).stderr
-            )
+        self.assertIn(b"right to write", self.grid.mcomp_as("blog", "region", "scrub", names[0], check=False).stderr)
         self.assertEqual(find_leaks(), {*names, "dict-1/shop:d"})
         for name in names:
             self.grid.mcomp_as("shop", "region", "scrub", name)
@@ -364,25 +360,16 @@ class Maintenance(Case):
         self.assertFalse(jobs.put_unique("stays", 1)[1])
         self.assertEqual(self.grid.mcomp("log", "read", "shop:l").stdout, events)
 
-    def test_a_dictionary_of_version_0_3_is_split_only_once_unpinned(self) -> None:
+    def test_a_dictionary_that_an_earlier_release_pinned_is_split(self) -> None:
         shop = self.start(users("all"), nodes=3, segment_size=8 * MIB, migration="full")
         values = shop.dict("shop:d")
         values["first"] = 1
-        shop.region("dict/shop:d").write(CLOCK_AT, bytes(32))  # as that version leaves it
-        values.put("saves the clock", 1, expire=3600)
-        with self.assertRaisesRegex(mcomp.ResourceExhausted, "mcomp region unpin"):
-            for number in itertools.count():
-                values[str(number)] = VALUE
-        self.assertEqual(len(shop.regions()), 1)
-        self.assertIn(b"mcomp region unpin", self.grid.mcomp("doctor", check=False).stdout)
-        self.grid.mcomp("region", "unpin", "dict/shop:d")
-
-        def is_split() -> bool:
-            with contextlib.suppress(mcomp.ResourceExhausted):  # a refusal is cached for a second
-                values[str(number)] = VALUE
-            return len(shop.regions()) > 1
-
-        wait_until(is_split, what="a split")
+        shop.region("dict/shop:d").write(CLOCK_AT, bytes(32) + b"\1")  # no clock, as from 0.3, and the pin
+        count = 0
+        while len(shop.regions()) == 1:
+            values[str(count)] = VALUE
+            count += 1
+        self.assertEqual((len(values), values["first"]), (count + 1, 1))
 
 
 if __name__ == "__main__":

@@ -122,7 +122,7 @@ class NameTable(NameTableCase):
         )
         neighbour = self.create("root", "bank:neighbour", 64, in_place=True, address=page + PAGE)
         self.addCleanup(self.drop, neighbour)
-        self.relocate(neighbour, page + 1024, 64)  # as a legacy client may place it
+        self.relocate(neighbour, page + 1024, 64)  # as stored directories may have it
         self.ok(self.bank, "read", address=page + 1024, length=64)
         self.ok(self.shop, "read", address=page + 64, length=64)
         for op, fields in requests.items():

@@ -7,7 +7,7 @@ import signal
 import socket
 import threading
 
-from lib import case, releases
+from lib import case
 from lib.journaled import Journaled
 from lib.name_table import ENTRY_BYTES, MARKER, PAGE, USERS, NameTableCase, settled
 from lib.names import RELOADED, NamesGrid, NamesPairs
@@ -196,21 +196,6 @@ class DirectoryNode(Case):
         shop = self.connect("shop")
         self.assertEqual({self.status_of_read(shop, region.address) for region in regions}, {"OK"})
         self.assertNotEqual(self.at_directory("node", "list_regions")["next_slot"], 0)
-
-
-class PreviousRelease(Case):
-    @case.only_in_full_runs  # it builds that release
-    def test_an_older_server_there_grants_nothing(self):
-        older_server = releases.server("5ace7b0")
-        self.start()
-        address, shop = self.create_and_use()
-        self.grid.kill(1, signal.SIGTERM)
-        self.grid.users = {}
-        self.grid.write_config()
-        self.grid.servers[1] = self.grid.launch(1, launcher=["/bin/sh", "-c", 'shift; exec "$0" "$@"', older_server])
-        self.grid.servers[1].wait_notice("READY=1")
-        self.ok(self.connect("root"), "new_region_epoch")
-        self.assertIn("need a newer server on node 1", settled(shop, "read", address=address, length=8)["message"])
 
 
 class Settings(Case):

@@ -10,7 +10,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from lib import case, releases
+from lib import case
 from lib.differentials import SETTINGS, K, Model, flip_byte, list_snapshots, next_snapshot
 from lib.durable import DurableGrid
 from lib.grid import SHARED_MEMORY, Grid
@@ -371,40 +371,6 @@ class Machines(ModelTest):
 
 
 class Release(ModelTest):
-    @case.only_in_full_runs
-    def test_version_0_4(self):
-        for build in (releases.command_line, releases.server, releases.snapshot_process):
-            build("d98959e8")  # this takes longer than snapshots are kept
-        self.start()
-        entry = self.change_and_check()
-        read = [
-            releases.command_line("d98959e8"),
-            "-c",
-            self.grid.config,
-            "snapshot",
-            "read",
-            entry["file"],
-            "0",
-            "all",
-        ]
-        self.model.assert_equals(subprocess.run(read, check=True, capture_output=True).stdout, "its read")
-
-        # Neither its snapshot process nor its server reports a token, so every snapshot is a full file.
-        self.grid.kill_snapd(1)
-        releases.start_snapd_0_4(self.grid, 1)
-        self.assert_full_rounds()
-        self.grid.kill_snapd(1)
-        self.grid.start_snapd(1)
-        self.grid.kill(1)
-        releases.start_server_0_4(self.grid, 1)
-        self.assert_full_rounds()
-
-        # After a downgrade, it recovers from the last full file, although the directory has differentials.
-        lose_memory(self.grid, 0, 1)
-        for node in (0, 1):
-            releases.start_server_0_4(self.grid, node)
-        self.model.check_grid()
-
     def assert_full_rounds(self):
         for _ in range(2):
             self.model.change()

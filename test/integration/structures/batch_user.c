@@ -17,8 +17,6 @@
 
 static const char *config;
 
-#define EXPECT_UPGRADE(call) CHECK((call) == MCOMP_UNIMPLEMENTED && strstr(error.text, "upgrade the servers first"))
-
 static struct mcomp_dict *open_dict(struct mcomp *handle, const char *name)
 {
     struct mcomp_dict *dict;
@@ -247,98 +245,16 @@ static void test_lost_connections(void)
     mcomp_close(retrying);
 }
 
-static int count_entry(void *count, const struct mcomp_dict_entry *entry)
-{
-    (void)entry;
-    ++*(unsigned *)count;
-    return 0;
-}
-
-static void count_job(void *count, const struct mcomp_job_info *info)
-{
-    CHECK(info->job.state == MCOMP_JOB_FAILED);
-    ++*(unsigned *)count;
-}
-
-static void check_dict_on_old_server(void)
-{
-    struct mcomp_dict *dict = open_dict(grid, "old");
-    const struct mcomp_key key = {"a1", 2};
-    const struct mcomp_value one = mcomp_integer(1);
-    struct mcomp_value found = {0};
-    struct mcomp_put_options options = {.check_version = 1};
-    struct mcomp_txn *txn;
-    unsigned count = 0;
-    EXPECT_UPGRADE(mcomp_dict_get_many(dict, &key, &found, 1, T, &error));
-    EXPECT_UPGRADE(mcomp_dict_put_many(dict, &key, &one, 1, 0, T, &error));
-    EXPECT_UPGRADE(mcomp_dict_remove_many(dict, &key, 1, NULL, T, &error));
-    EXPECT_UPGRADE(mcomp_dict_peek(dict, "a1", 2, (struct mcomp_limit){1, 1, 1000}, 0, NULL, T, &error));
-    EXPECT_UPGRADE(mcomp_dict_add_if_present(dict, "a1", 2, one, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &txn, &error));
-    EXPECT(MCOMP_OK,
-           mcomp_txn_dict_put_with(txn, dict, "a1", 2, one, &(struct mcomp_put_options){.keep_expiry = 1}, &error));
-    EXPECT_UPGRADE(mcomp_txn_commit(txn, T, NULL, &error));
-    mcomp_txn_end(txn);
-
-    EXPECT(MCOMP_OK, mcomp_dict_put_with(dict, "a1", 2, one, &options, NULL, T, &error));
-    EXPECT(MCOMP_ABORTED, mcomp_dict_put_with(dict, "a1", 2, one, &options, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_dict_get_entry(dict, "a1", 2, NULL, &options.version, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_dict_put_with(dict, "a1", 2, one, &options, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_dict_put_with(dict, "b1", 2, one, NULL, NULL, T, &error));
-    EXPECT(MCOMP_OK, mcomp_dict_scan_prefix(dict, "a", 1, 1, count_entry, &count, T, &error));
-    CHECK(count == 1);
-    EXPECT(MCOMP_OK, mcomp_dict_clear(dict, T, &error));
-    CHECK(state_of(dict).entries == 0);
-    mcomp_dict_close(dict);
-}
-
-static void check_jobs_on_old_server(void)
-{
-    struct mcomp_jobs *queues[2];
-    struct mcomp_worker *worker;
-    struct mcomp_job job = {0};
-    uint64_t cursor = 0, retried;
-    unsigned count = 0;
-    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "old", &(struct mcomp_jobs_options){.attempts = 1}, &queues[0], T, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "other", NULL, &queues[1], T, &error));
-    EXPECT_UPGRADE(mcomp_jobs_put_unique(queues[0], "k", 1, mcomp_integer(1), 0, NULL, NULL, T, &error));
-    EXPECT_UPGRADE(mcomp_jobs_get(queues[0], 1, NULL, T, &error));
-    EXPECT_UPGRADE(mcomp_jobs_cancel(queues[0], 1, T, &error));
-    EXPECT(MCOMP_OK, mcomp_worker_open(queues, 2, NULL, &worker, &error));
-    EXPECT_UPGRADE(mcomp_worker_take(worker, T, &job, NULL, T, &error));
-    mcomp_worker_close(worker);
-
-    EXPECT(MCOMP_OK, mcomp_worker_open(queues, 1, NULL, &worker, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_put(queues[0], mcomp_integer(0), HOUR_MS, NULL, T, &error));
-    for (int64_t i = 1; i <= 3; i++) {
-        EXPECT(MCOMP_OK, mcomp_jobs_put(queues[0], mcomp_integer(i), 10, NULL, T, &error));
-        EXPECT(MCOMP_OK, mcomp_worker_take(worker, T, &job, NULL, T, &error));
-        EXPECT(MCOMP_OK, mcomp_jobs_retry_with_error(queues[0], &job, 0, "failed", T, &error));
-    }
-    do
-        EXPECT(MCOMP_OK, mcomp_jobs_list(queues[0], 1, 2, &cursor, count_job, &count, T, &error));
-    while (cursor > 0);
-    EXPECT(MCOMP_OK, mcomp_jobs_retry_failed(queues[0], &retried, T, &error));
-    CHECK(count == 3 && retried == 3);
-    mcomp_value_free(&job.value);
-    mcomp_worker_close(worker);
-    mcomp_jobs_close(queues[0]);
-    mcomp_jobs_close(queues[1]);
-}
-
-static void test_old_server(void)
-{
-    check_dict_on_old_server();
-    check_jobs_on_old_server();
-}
-
 int main(int argc, char **argv)
 {
     static const struct test_group groups[] = {
-        {"growth", test_growth},    {"queued", test_queued_growth},
-        {"updates", test_updates},  {"lost", test_lost_connections},
-        {"old", test_old_server},   {"reused", test_reused_memory},
-        {"long", test_long_values}, {0},
+        {"growth", test_growth},
+        {"queued", test_queued_growth},
+        {"updates", test_updates},
+        {"lost", test_lost_connections},
+        {"reused", test_reused_memory},
+        {"long", test_long_values},
+        {0},
     };
     CHECK(argc >= 3);
     config = argv[1];

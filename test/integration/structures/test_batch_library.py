@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """What the shared scenarios cannot show of the C library: batches while a dictionary splits, concurrent updates, lost
-connections and old servers."""
+connections."""
 
 from lib import case, wire
 from lib.grid import Grid
@@ -72,10 +72,6 @@ class Batches(LibraryCase):
         with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, cut_at_first_put) as relay:
             self.run_group(grid, "batch_user", "long", MCOMP_LOCAL="no")
         self.assertEqual({len(request["execute_steps"]["items"]["steps"]) for request in puts}, {18})
-
-    def test_old_server(self):
-        with Grid(segment_size="16MiB", tls=False) as grid, Relay(grid, as_seen_by_release_0_3):
-            self.run_group(grid, "batch_user", "old", MCOMP_LOCAL="no")
 
 
 if __name__ == "__main__":

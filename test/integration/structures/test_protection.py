@@ -3,7 +3,6 @@
 """Changes and locks by address are refused inside structures, and nowhere else."""
 
 import contextlib
-import json
 import os
 import random
 import subprocess
@@ -227,7 +226,10 @@ class DeliberateUses(ProtectionTestCase):
 
     def test_drop_by_a_released_client(self):
         program = "import mcomp, sys; mcomp.Grid(sys.argv[1], timeout=240).drop_region('dict/values')"
-        environment = {**os.environ, "PYTHONPATH": f"{releases.sources('5ace7b0')}/clients/python"}
+        environment = {
+            **os.environ,
+            "PYTHONPATH": f"{releases.sources(releases.COMMITS[releases.LAST])}/clients/python",
+        }
         subprocess.run([sys.executable, "-c", program, self.grid.config], env=environment, check=True)
         self.assertEqual(self.client.read(self.region.address, 64), bytes(64))
         self.check_all_memory()

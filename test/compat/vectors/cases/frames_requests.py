@@ -25,17 +25,18 @@ def rows():
     yield "empty_request", {}, UNIMPLEMENTED
     yield "id_only", {"id": 1}, UNIMPLEMENTED
     yield "timeout_only", {"id": 3, "timeoutMs": 4294967295}, UNIMPLEMENTED
-    yield "hello_minimal", {"id": 1, "hello": {"protocolVersion": 1}}, OK
-    yield "hello_full", {"id": 1, "hello": {"protocolVersion": 1, "grid": "vectors", "segmentSize": 65536, "nodes": 3, "nodePlusOne": 1,
+    yield "hello_minimal", {"id": 1, "hello": {"protocolVersion": 1, "supportsGrowth": True}}, OK
+    yield "hello_full", {"id": 1, "hello": {"protocolVersion": 1, "supportsGrowth": True, "grid": "vectors", "segmentSize": 65536, "nodes": 3, "nodePlusOne": 1,
                                             "client": "vectors"}}, OK
-    yield "hello_later_version", {"id": 2, "hello": {"protocolVersion": 4294967295}}, OK
+    yield "hello_later_version", {"id": 2, "hello": {"protocolVersion": 4294967295, "supportsGrowth": True}}, OK
+    yield "hello_without_supports_growth", {"id": 2, "hello": {"protocolVersion": 1}}, PRECONDITION
     yield "hello_version_0", {"id": 2, "hello": {}}, PRECONDITION
-    yield "hello_other_grid", {"id": 2, "hello": {"protocolVersion": 1, "grid": "other"}}, PRECONDITION
-    yield "hello_other_segment_size", {"id": 2, "hello": {"protocolVersion": 1, "segmentSize": 4096}}, PRECONDITION
-    yield "hello_other_nodes", {"id": 2, "hello": {"protocolVersion": 1, "nodes": 256}}, PRECONDITION
-    yield "hello_other_node", {"id": 2, "hello": {"protocolVersion": 1, "nodePlusOne": 3}}, PRECONDITION
-    yield "hello_utf8", {"id": 2, "hello": {"protocolVersion": 1, "client": "gr\u00fcn \u2713 \U0001F600"}}, OK
-    yield "hello_largest_numbers", {"id": MAX64, "hello": {"protocolVersion": 4294967295, "segmentSize": MAX64, "nodes": 4294967295,
+    yield "hello_other_grid", {"id": 2, "hello": {"protocolVersion": 1, "supportsGrowth": True, "grid": "other"}}, PRECONDITION
+    yield "hello_other_segment_size", {"id": 2, "hello": {"protocolVersion": 1, "supportsGrowth": True, "segmentSize": 4096}}, PRECONDITION
+    yield "hello_other_nodes", {"id": 2, "hello": {"protocolVersion": 1, "supportsGrowth": True, "nodes": 256}}, PRECONDITION
+    yield "hello_other_node", {"id": 2, "hello": {"protocolVersion": 1, "supportsGrowth": True, "nodePlusOne": 3}}, PRECONDITION
+    yield "hello_utf8", {"id": 2, "hello": {"protocolVersion": 1, "supportsGrowth": True, "client": "gr\u00fcn \u2713 \U0001F600"}}, OK
+    yield "hello_largest_numbers", {"id": MAX64, "hello": {"protocolVersion": 4294967295, "supportsGrowth": True, "segmentSize": MAX64, "nodes": 4294967295,
                                                            "nodePlusOne": 4294967295}}, PRECONDITION
     yield from data_rows()
     yield from multi_rows()

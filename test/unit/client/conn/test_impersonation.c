@@ -153,7 +153,7 @@ static void a_failover_probe_sends_it(void **state)
     assert_int_equal(fake_server_seen(seconds.servers[0], 0).op, WIRE_OP_IMPERSONATE);
 }
 
-static void an_old_node_gets_no_other_request(void **state)
+static void a_node_that_refuses_gets_no_other_request(void **state)
 {
     struct record record;
     (void)state;
@@ -161,11 +161,8 @@ static void an_old_node_gets_no_other_request(void **state)
     SCRIPT(1, {FAKE_STATUS, 100, MCOMP_UNIMPLEMENTED});
     start_read(1, &record);
     assert_int_equal(finish(&record), MCOMP_UNIMPLEMENTED);
-    assert_contains(record.error.text, "node 1 runs an older version: upgrade the servers first");
     assert_int_equal(record.error.spans[0].outcome, MCOMP_NOT_DONE);
-    /* Such a node does have region epochs, so dropping a region must not go on without it. */
-    assert_int_equal(region_io_renew_epoch(grid, 1, 0, 0, 0, &fixture.error), MCOMP_UNIMPLEMENTED);
-    assert_received(home(1), "II");
+    assert_received(home(1), "I");
 }
 
 /* ---- host names ---- */
@@ -216,7 +213,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(requests_wait_for_the_response, setup, teardown),
         cmocka_unit_test_setup_teardown(it_is_repeated_on_each_connection, setup, teardown),
         cmocka_unit_test_setup_teardown(a_failover_probe_sends_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_old_node_gets_no_other_request, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_node_that_refuses_gets_no_other_request, setup, teardown),
         cmocka_unit_test_setup_teardown(a_hanging_lookup_delays_only_its_node, setup, teardown),
         cmocka_unit_test_setup_teardown(a_hanging_lookup_does_not_block_a_failover, setup, teardown),
         cmocka_unit_test_setup_teardown(a_name_may_come_and_go, setup, teardown),

@@ -5,13 +5,10 @@
 #include "client/conn/route.h"
 #include "server/recovery/survey.h"
 
-/** The fake server acts like release 0.1: it rejects Recover but responds to StatusQuery. */
-static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **state)
+static void snapshot_query_has_longer_timeout(void **state)
 {
-    const struct fake_step steps[] = {{.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED},
-                                      {.action = FAKE_ANSWER},
-                                      {.action = FAKE_STATUS, .status = MCOMP_UNIMPLEMENTED},
-                                      {.action = FAKE_ANSWER}};
+    const struct fake_step steps[] = {{.action = FAKE_STATUS, .status = MCOMP_INTERNAL},
+                                      {.action = FAKE_STATUS, .status = MCOMP_INTERNAL}};
     const _Atomic bool stop = false;
     struct fake_grid fake;
     struct mcomp *grid;
@@ -25,11 +22,9 @@ static void snapshot_query_has_longer_timeout_and_handles_old_servers(void **sta
     assert_true(survey_open(&survey, grid));
 
     survey_query_all(&survey, false, &stop);
-    assert_true(survey.nodes[0].answered && !survey.nodes[0].has_snapshot_problem);
     survey_query_all(&survey, true, &stop);
-    /* an old server may have snapshots that it cannot report */
-    assert_true(survey.nodes[0].answered && survey.nodes[0].has_snapshot_problem);
-    struct fake_seen quick = fake_server_seen(fake.servers[0], 0), scan = fake_server_seen(fake.servers[0], 2);
+    assert_false(survey.nodes[0].answered);
+    struct fake_seen quick = fake_server_seen(fake.servers[0], 0), scan = fake_server_seen(fake.servers[0], 1);
     assert_int_equal(quick.op, WIRE_OP_RECOVER);
     assert_int_equal(scan.op, WIRE_OP_RECOVER);
     assert_true(scan.timeout_ms >= 5 * quick.timeout_ms); /* the disk may be slow and have many files */
@@ -63,7 +58,7 @@ static void both_processes_of_a_node_are_addressed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(snapshot_query_has_longer_timeout_and_handles_old_servers),
+        cmocka_unit_test(snapshot_query_has_longer_timeout),
         cmocka_unit_test(both_processes_of_a_node_are_addressed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -158,6 +158,7 @@ static uint32_t send_hello(int *fd)
     uint64_t body;
     uint32_t status = 0;
     hello.protocol_version = 1;
+    hello.supports_growth = true;
     request.id = 7;
     request.op_case = MCOMP__V1__REQUEST__OP_HELLO;
     request.hello = &hello;

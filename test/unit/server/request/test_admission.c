@@ -31,9 +31,9 @@
 
 enum path { RAW, DICTIONARY, JOBS, PATHS };
 enum area { OWN, SHARED, OTHER, DIRECTORY, AREAS }; /* Each but the last has one region for each path. */
-enum user { NO_TLS, LEGACY, ADMIN, BY_RANGE, BY_NAME, USERS };
+enum user { NO_TLS, ADMIN, BY_RANGE, BY_NAME, USERS };
 
-static const char *const user_names[USERS] = {"no-tls", "legacy", "admin", "ranges", "names"};
+static const char *const user_names[USERS] = {"no-tls", "admin", "ranges", "names"};
 static const char settings[] = "grid = g segment_size = 5MiB nodes = 1 node 0 { address = a:1 } security { }\n"
                                "user ranges { read = \"0..3MiB,4608KiB..5MiB\" write = \"0..1536KiB,3MiB..5MiB\" }\n"
                                "user names { names = \"own\" read_names = \"shared\" quota = all }\n";
@@ -68,7 +68,7 @@ static uint64_t random_state, now_ms;
 static struct wire_job leases[AREAS]; /* The job that was last taken from each queue. */
 static struct coverage {
     unsigned fast[USERS][PATHS][2]; /* Indexed last by call.writes. */
-    unsigned denied[PATHS][AREAS], restoring[PATHS], legacy;
+    unsigned denied[PATHS][AREAS], restoring[PATHS];
 } seen;
 
 /* ---- mocks: a clock that advances only between batches, and a fixed name table ---- */
@@ -140,8 +140,7 @@ static void connect_user(struct test_node *test, enum user user)
                                           .traffic = &test->traffic,
                                           .awaited_fetch = 1,
                                           .has_patterns = rights_have_patterns(rights),
-                                          .hello_done = true,
-                                          .supports_growth = user != LEGACY};
+                                          .hello_done = true};
     le64_put(client, test->callers[user].owner);
     assert_int_equal(segment_session_open(test->node.segment, client, &id->session, &id->generation, &err), MCOMP_OK);
 }
@@ -326,7 +325,6 @@ static void check_response(enum user user, const struct call *call, const Mcomp_
         fail_msg("%s, path %d, area %d: status %d %s", user_names[user], call->path, call->area, status,
                  response->message);
     seen.denied[call->path][call->area] += is_denied;
-    seen.legacy += user == LEGACY && call->path == RAW && status == MCOMP_FAILED_PRECONDITION;
     if (call->path != JOBS || status != MCOMP_OK || response->transaction->n_steps == 0)
         return;
     const Mcomp__V1__StepResult *result = response->transaction->steps[0];
@@ -365,7 +363,7 @@ static void check_coverage(void)
             assert_true(seen.fast[user][path][true] > 50 && (path == JOBS || seen.fast[user][path][false] > 50));
         assert_true(seen.denied[path][SHARED] > 0 && seen.denied[path][OTHER] > 0 && seen.restoring[path] > 0);
     }
-    assert_true(seen.denied[RAW][DIRECTORY] > 0 && seen.denied[directory_path][DIRECTORY] > 0 && seen.legacy > 0);
+    assert_true(seen.denied[RAW][DIRECTORY] > 0 && seen.denied[directory_path][DIRECTORY] > 0);
 }
 
 static void compare_paths(enum path in_directory)

@@ -111,7 +111,7 @@ static void *fill(void *arg)
     struct filler *filler = arg;
     struct stats *stats = aligned_alloc(_Alignof(struct stats), sizeof *stats);
     struct traffic traffic = {0};
-    const struct caller caller = {.connection = 1, .supports_growth = true, .traffic = &traffic};
+    const struct caller caller = {.connection = 1, .traffic = &traffic};
     const struct executor with = {.node = filler->node, .writer = filler->number, .stats = stats, .may_sleep = true};
     struct lane_id id = txn_open(filler->node->segment, (uint8_t)(filler->number + 1));
     struct batch batch;
@@ -147,7 +147,7 @@ static void *fill(void *arg)
 static void check_all(const struct executor *with)
 {
     struct traffic traffic = {0};
-    const struct caller caller = {.connection = 1, .supports_growth = true, .traffic = &traffic};
+    const struct caller caller = {.connection = 1, .traffic = &traffic};
     struct batch batch;
     struct structure_usage counts;
     struct dict dict;
@@ -227,7 +227,7 @@ static void puts_follow_entries_that_move(void **state)
     open_node(*state, &node);
     const struct executor with = {.node = &node, .stats = &stats, .may_sleep = true},
                           second = {.node = &node, .stats = &stats, .writer = 1, .may_sleep = true};
-    const struct caller caller = {.connection = 1, .supports_growth = true, .traffic = &traffic};
+    const struct caller caller = {.connection = 1, .traffic = &traffic};
     struct lane_id id = txn_open(node.segment, 1);
     other = txn_open(node.segment, 2);
     DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, 0, 0, &err));
@@ -268,7 +268,7 @@ static void open_recording_node(struct recording_node *recording, struct segment
     *node = (struct node){.segment = segment, .size = FIXTURE_BYTES, .max_message = DICTIONARY_MESSAGE_BYTES_MIN};
     assert_int_equal(txn_sessions_open(&node->sessions, segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     assert_int_equal(restore_gate_open(&node->gate, segment, FIXTURE_WRITERS, &err), MCOMP_OK);
-    recording->caller = (struct caller){.connection = 1, .supports_growth = true, .traffic = &recording->traffic};
+    recording->caller = (struct caller){.connection = 1, .traffic = &recording->traffic};
     recording->executor = (struct executor){.node = node, .stats = &recording->stats, .may_sleep = true};
     recording->lanes[0] = txn_open(segment, 1);
     recording->lanes[1] = txn_open(segment, 2);

@@ -86,50 +86,6 @@ static void snapshot_process_stays_attached_during_the_upgrade(void **state)
     capture_close(capture);
 }
 
-/* ---- downgrade ---- */
-
-static void downgrade(struct fixture *fixture, enum mcomp_status code, const char *message)
-{
-    struct err err = {.text = ""};
-    assert_string_equal(status_name(segment_downgrade(&fixture->options, &err)), status_name(code));
-    if (message && !strstr(err.text, message))
-        fail_msg("\"%s\" is missing in: %s", message, err.text);
-}
-
-static void segment_can_be_downgraded_and_upgraded_again(void **state)
-{
-    struct fixture *fixture = *state;
-    struct layout_header *header = golden_load(fixture);
-    uint32_t checksum = header->fixed.checksum;
-    fixture_open(fixture);
-    downgrade(fixture, MCOMP_FAILED_PRECONDITION, "in use");
-    fixture_close(fixture);
-    assert_int_equal(header->fixed.version, LAYOUT_VERSION);
-    downgrade(fixture, MCOMP_OK, NULL);
-    downgrade(fixture, MCOMP_OK, NULL);
-    assert_int_equal(header->fixed.version, LAYOUT_VERSION_OLD);
-    assert_int_equal(header->fixed.checksum, checksum);
-    fixture_open(fixture);
-    assert_int_equal(header->fixed.version, LAYOUT_VERSION);
-    golden_assert_intact(fixture);
-}
-
-static void long_transaction_prevents_downgrade(void **state)
-{
-    struct fixture *fixture = *state;
-    static uint8_t data[FIXTURE_BYTES];
-    downgrade(fixture, MCOMP_NOT_FOUND, "any version can start");
-    fixture_open(fixture);
-    struct lane_id id = txn_open(fixture->segment, 1);
-    txn_prepare_write(fixture->segment, &id, 0, 200 << 10, data, LANE_REASON_NONE);
-    fixture_close(fixture);
-    downgrade(fixture, MCOMP_FAILED_PRECONDITION, "a long transaction is in progress");
-    fixture_open(fixture);
-    txn_decide(fixture->segment, 0, &id, true);
-    fixture_close(fixture);
-    downgrade(fixture, MCOMP_OK, NULL);
-}
-
 /* ---- locks ---- */
 
 /* Takes the locks that a process with read-only access can take. Returns the descriptor that holds them. */
@@ -203,8 +159,6 @@ int main(void)
         TEST(upgrade_preserves_restore_and_loss_state),
         TEST(refused_segment_keeps_its_format),
         TEST(snapshot_process_stays_attached_during_the_upgrade),
-        TEST(segment_can_be_downgraded_and_upgraded_again),
-        TEST(long_transaction_prevents_downgrade),
         TEST(reader_cannot_lock_out_server),
         TEST(second_server_is_refused_after_lock_file_is_deleted),
         TEST(old_and_new_servers_exclude_each_other),

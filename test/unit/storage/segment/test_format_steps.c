@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Kills a server at every store to shared memory during an upgrade from the format of release 0.1, and during a
- *  downgrade. */
+/** Kills a server at every store to shared memory during an upgrade from the format of release 0.1. */
 #include <unistd.h>
 
 #include "golden.h"
@@ -11,14 +10,6 @@ static void act_open(void *arg)
     struct fixture *fixture = arg;
     struct err err;
     if (segment_open(&fixture->segment, &fixture->options, &err) != MCOMP_OK)
-        _exit(1);
-}
-
-static void act_downgrade(void *arg)
-{
-    const struct fixture *fixture = arg;
-    struct err err;
-    if (segment_downgrade(&fixture->options, &err) != MCOMP_OK)
         _exit(1);
 }
 
@@ -102,27 +93,6 @@ static void next_server_completes_interrupted_upgrade(void **state)
     assert_true(old >= 15 && between == 1 && states > old + 10);
 }
 
-static void interrupted_downgrade_can_be_repeated(void **state)
-{
-    struct fixture *fixture = *state;
-    struct err err;
-    const struct layout_header *header = golden_load(fixture);
-    fixture_open(fixture);
-    fixture_close(fixture);
-    watch(fixture);
-    size_t states = stepper_collect(fixture, act_downgrade, fixture);
-    assert_int_equal(header->fixed.version, LAYOUT_VERSION_OLD);
-    for (size_t i = 0; i < states; i++) {
-        stepper_put_back(i);
-        assert_true(is_valid_or_newer_for_old_server(header));
-        check_next_server(fixture);
-        stepper_put_back(i);
-        assert_int_equal(segment_downgrade(&fixture->options, &err), MCOMP_OK);
-        assert_true(header->fixed.version == LAYOUT_VERSION_OLD && is_valid_or_newer_for_old_server(header));
-    }
-    assert_int_equal(states, 3); /* the initial state, and one after each of two stores */
-}
-
 static int setup(void **state)
 {
     return stepper_setup() == 0 ? fixture_setup(state) : -1;
@@ -138,7 +108,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(next_server_completes_interrupted_upgrade, setup, teardown),
-        cmocka_unit_test_setup_teardown(interrupted_downgrade_can_be_repeated, setup, teardown),
     };
     return cmocka_run_group_tests_name("segment-format-steps", tests, NULL, NULL);
 }

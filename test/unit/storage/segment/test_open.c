@@ -242,7 +242,6 @@ static void marked_copy_is_opened_by_those_who_know(void **state)
     fixture_open_fails(fixture, MCOMP_FAILED_PRECONDITION, "second copy", "copies = 2", NULL);
     assert_int_equal(segment_open(&fixture->segment, &fixture->options, &err), MCOMP_FAILED_PRECONDITION);
     assert_null(strstr(err.text, "--reset"));
-    assert_int_equal(segment_downgrade(&fixture->options, &err), MCOMP_FAILED_PRECONDITION);
     assert_int_equal(header->fixed.version, LAYOUT_VERSION); /* by which version 0.1 refuses it */
     fixture->options.copies = true;
     assert_precious(fixture);

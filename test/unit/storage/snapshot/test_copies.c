@@ -118,7 +118,7 @@ static void unsuitable_nodes_are_skipped(void **state)
     copy_scheduler_init(&copies, 0, 4, 2);
     list_files(5, 1);
     expect_copy(5, 1, COPIES_SAME_DIRECTORY);
-    expect_copy(5, 2, COPIES_UNSUPPORTED);
+    expect_copy(5, 2, COPIES_SAME_DIRECTORY);
     assert_int_equal(copy_scheduler_count_missing(&copies), 5);
     expect_copy(5, 3, COPIES_SAME_DIRECTORY);
     expect_none();
