@@ -168,9 +168,6 @@ class PermissionDenied(Error, PermissionError):
     status = Status.PERMISSION_DENIED
 
 
-ReadOnly = PermissionDenied  #: its name in version 0.1
-
-
 class Unauthenticated(Error, PermissionError):
     """The grid takes only who has a certificate of it, or the certificate is not valid: the text says which. Nothing was done."""
 

@@ -7,7 +7,7 @@ import base64
 import re
 
 NAME = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,63}")  # as stored
-STORED_COLON = ".-"  # earlier releases reject a directory with a colon in a name
+STORED_COLON = ".-"  # the directory's format allows no colon in a name
 LENGTH_MAX = 255
 RULE = f"use 1 to {LENGTH_MAX} bytes of UTF-8 text without control characters"
 LABEL_AT, LABEL_BYTES = 768, 256  # where a structure with a hashed name keeps the full one

@@ -118,8 +118,7 @@ class Options:
         return {name: value for name, value in vars(self).items() if name not in omitted}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        # pickles of earlier versions lack these options
-        vars(self).update({"protect_structures": True, "strict_names": True, **state})
+        vars(self).update(state)
         self.hooks, self.layouts, self.near_caches = tuple(hooks), OrderedDict(), NearCaches()
         self.locator = Locator(self.config, self.identity, self.connect_timeout)
 

@@ -60,7 +60,7 @@ class Engine:
         self.connections: dict[int, Connection] = {}
         self.locator = Locator(config, identity, connect_timeout)
         self.hellos: dict[int, NodeHello] = {}
-        self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: it is older, and has none
+        self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: a served snapshot, which has none
         self.first_memory: dict[int, int] | None = None  # id of the memory that each node had when it was first reached; None: another will do
         self.retry_writes = False
         self.protect_structures = True

@@ -79,8 +79,6 @@ class Identity:
     """The CA certificate, client certificate and key, from explicit paths or the default locations. The files are
     loaded at once, and reloaded when they change. Raises Unauthenticated."""
 
-    revoked: frozenset[str] = frozenset()  # absent from the pickles of earlier versions
-
     def __init__(self, config: Config, ca: File, cert: File, key: File) -> None:
         self.grid, self.revoked = config.grid, config._revoked
         self.any_node = not config.segment_size  # during discovery, node numbers are not known yet

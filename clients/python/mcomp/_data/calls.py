@@ -17,7 +17,7 @@ from .._conn.ops import NO_EPOCHS, Epochs, MultiOp, NodeOp, Op, Question, RangeO
 from .._txn.plan import ADD, COMPARE, READ, WRITE, AddPlan, Item, Plan, check_range, check_word, find_overlap
 from .._txn.transact import Run
 from ..config import Config
-from ..errors import CompareFailed, InvalidArgument, Outcome, OutOfRange, Span
+from ..errors import CompareFailed, Error, InvalidArgument, Outcome, OutOfRange, Span, Status, make_error
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
@@ -363,9 +363,16 @@ def mcas(config: Config, words: Iterable[tuple[int, int, int]]) -> Call[bool]:
     return Call(call.changed, call.start, value, plan=call.plan).named("mcas")
 
 
+def explain_old_server(error: Error, node: int, missing: str) -> Error:
+    """Replaces an UNIMPLEMENTED error with one that asks for a server upgrade. Returns other errors unchanged."""
+    if error.status is not Status.UNIMPLEMENTED:
+        return error
+    return make_error(error.status, f"the server of node {node} is of an earlier release, which has no {missing}: upgrade the servers first", node=node)
+
+
 # ---- nodes ----
 
-NAMES = {wire.STATUS: "status", wire.NEW_REGION_EPOCH: "new_region_epoch", wire.LIST_TRANSACTIONS: "prepared", wire.STATS: "stats", wire.DIAGNOSE: "diagnose",
+NAMES = {wire.STATUS: "status", wire.LIST_TRANSACTIONS: "prepared", wire.STATS: "stats", wire.DIAGNOSE: "diagnose",
          wire.MAP: "map"}
 
 
@@ -381,13 +388,6 @@ def _ask(config: Config, node: int, kind: int, value: Callable[[Any], T], wanted
 def status(config: Config, node: int) -> Call[NodeStatus]:
     """What a node says of itself."""
     return _ask(config, node, wire.STATUS, lambda op: NodeStatus.of(result(op), op.round_trip))
-
-
-def new_region_epoch(config: Config, node: int, address: int = 0, length: int = 0) -> Call[None]:
-    """The node's bytes in this range, or all of them, may belong to other regions from now on."""
-    def take(op: Op) -> None:
-        op.engine.region_epochs[node] = result(op).region_epoch
-    return _ask(config, node, wire.NEW_REGION_EPOCH, take, {"address": address, "length": length})
 
 
 def prepared(config: Config, node: int) -> Call[list[PreparedTransaction]]:

@@ -5,9 +5,11 @@ from __future__ import annotations
 
 from ..config import Config
 from ..errors import Error, FailedPrecondition, NotFound
-from .allocator import SCAN_BYTES, ZEROS
 from .driver import Steps
 from .regions import PAGE_BYTES, default_directory_pages, load
+
+SCAN_BYTES = 1 << 20  # chunk size when scanning for non-zero bytes
+ZEROS = bytes(SCAN_BYTES)
 
 
 class DirectoryGuard:

@@ -58,7 +58,8 @@ class _LookUpOp(NodeOp):
 
 
 def send_look_up(preferred: int, others: Iterable[int], **fields: Any) -> Generator[Call[Any], Any, tuple[int, Any]]:
-    """Returns the node that has responded, and its LookUpResult, which is None if it does not support the request."""
+    """Returns the node that has responded, and its LookUpResult, which is None if the caller must read the directory:
+    the result exceeds max_message, or the node serves a snapshot."""
     call: Call[Any] = Call(
         (), lambda engine, timeout: _LookUpOp(engine, timeout, preferred, others, fields).begin(), result
     )

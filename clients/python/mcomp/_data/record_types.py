@@ -21,7 +21,7 @@ from ..errors import (
     PermissionDenied,
     ResourceExhausted,
 )
-from . import allocator, epochs, region_requests, regions
+from . import epochs, region_requests, regions
 from .calls import result, run_plan
 from .driver import Steps
 from .regions import RegionBase, RegionInfo
@@ -172,7 +172,7 @@ def create(grid: Any, spec: RegionInfo, fields: str | None, node: int | None, ex
                 f"the name {spec.name} is too long: an array of records may have {64 - len(SUFFIX)} characters"
             )
         infos = yield from regions.list_regions(grid.config, spec.name, regions.any_node(grid.config))
-        is_new = allocator.find_existing(infos, spec, exist_ok) is None
+        is_new = region_requests.find_existing(infos, spec, exist_ok) is None
         if is_new or (yield from _look_up_fields(grid, spec.name)) is None:
             yield from _store_fields(grid, spec.name, fields.encode())
     try:

@@ -1,23 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Opens, creates, grows and drops regions as a user of a grid.
-
-The directory's node makes each change. If it is of an earlier release, the client changes the directory itself
-(allocator.py).
-"""
+"""Opens regions, and has the directory's node create, grow and drop them."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import time
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from .._base import names, wire
 from .._conn.ops import NodeOp, Piece
-from ..errors import AlreadyExists, Error, InvalidArgument, NotFound, Status
-from . import allocator, regions
-from .calls import Call, result
+from ..errors import AlreadyExists, Error, InvalidArgument, NotFound
+from . import regions
+from .calls import Call, explain_old_server, result
 from .driver import Steps
+from .growth import refresh_nodes
 from .regions import RegionInfo
 from .retries import NO_RETRIES
 
@@ -37,10 +35,9 @@ class _RegionOp(NodeOp):
 
 
 def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) -> Steps[Any]:
-    """Sends a request for which the directory's node checks or zeroes `length` bytes, and returns its result. Returns
-    None if the client must do the work itself."""
-    # raise TypeError here: inside the engine, it would fail all calls in flight
-    wire.Request(**{wire.Request.DESCRIPTOR.fields_by_number[kind].name: fields})
+    """Sends a request for which the directory's node checks or zeroes `length` bytes, and returns its result."""
+    operation = wire.Request.DESCRIPTOR.fields_by_number[kind].name
+    wire.Request(**{operation: fields})  # raise TypeError here: inside the engine, it would fail all calls in flight
     node, factor = options.config.nodes - 1, 1 + min(length, options.config.total_size) // BYTES_PER_TIMEOUT
     call: Call[Any] = Call(
         (),
@@ -48,12 +45,9 @@ def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) 
         result,
     )
     try:
-        found = yield call.named(wire.Request.DESCRIPTOR.fields_by_number[kind].name)
+        return (yield call.named(operation))
     except Error as error:
-        if error.status is Status.UNIMPLEMENTED:
-            return None
-        raise
-    return found
+        raise explain_old_server(error, node, f"operation {operation}") from None
 
 
 def region_key(info: RegionInfo) -> dict[str, Any]:
@@ -78,25 +72,36 @@ def check_visible(options: Options, name: str) -> Steps[None]:
         yield from _send(options, wire.CHECK_NAME, {"name": names.encode(regions.check_name(name))})
 
 
-def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int] | None]:
-    """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes, or None if the client must
-    create the region itself."""
+def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int]]:
+    """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes."""
     config = options.config
     # the creation time tells a repeated request from another client's, so its last digits are random
     created_ns = (
         time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
     )
     found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns}, fields["length"])
-    if found is None:
-        return None
     directory = yield from regions.decode_listed(config, found.directory_slots, [found])
     return directory.entries[0].info, found.expected_bytes
+
+
+def find_existing(infos: Sequence[RegionInfo], spec: RegionInfo, exist_ok: bool) -> RegionInfo | None:
+    """Returns the region that has the name of `spec`, or None. Raises AlreadyExists unless `exist_ok` is set and the
+    region matches."""
+    for info in infos:
+        if info.name == spec.name:
+            if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
+                return info
+            raise AlreadyExists(
+                f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else "")
+            )
+    return None
 
 
 def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:
     """Creates a region or, with `exist_ok`, returns a matching one."""
     config = options.config
-    yield from allocator.check_node(config, node)
+    if node is not None and node >= config.nodes and node >= (yield refresh_nodes()):
+        raise InvalidArgument(f"there is no node {node}: the grid has {config.total_nodes}")
     fields = {
         "name": names.encode(spec.name),
         "length": spec.length,
@@ -113,12 +118,11 @@ def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool)
     while True:
         # looking first needs no right to create
         infos = (yield from regions.list_regions(config, spec.name, regions.any_node(config))) if exist_ok else []
-        existing = allocator.find_existing(infos, spec, True)
+        existing = find_existing(infos, spec, True)
         if existing is not None:
             return existing
         try:
-            created = yield from send_create(options, fields)
-            return created[0] if created else (yield from allocator.create(config, spec, node, exist_ok))
+            return (yield from send_create(options, fields))[0]
         except AlreadyExists:
             if not exist_ok or all(
                 info.name != spec.name for info in (yield from regions.list_regions(config, spec.name))
@@ -142,48 +146,35 @@ def create_or_warn(options: Options, spec: RegionInfo, node: int | None, exist_o
 
 def grow(options: Options, name: str, length: int) -> Steps[RegionInfo]:
     """Extends a region in place to `length` bytes."""
-    if 0 < length < 1 << 64:
-        info = yield from look_up(options, name)
-        if (
-            yield from _send(options, wire.GROW_REGION, {"region": region_key(info), "length": length}, length)
-        ) is not None:
-            return (yield from regions.look_up(options.config, name))
-    return (yield from allocator.grow(options.config, name, length))
+    info = yield from look_up(options, name)
+    if not 0 < length < 1 << 64:
+        raise InvalidArgument(f"region {name} has {info.length} bytes and cannot have {length}: give its new length")
+    yield from _send(options, wire.GROW_REGION, {"region": region_key(info), "length": length}, length)
+    return (yield from regions.look_up(options.config, name))
 
 
 def drop(options: Options, name: str) -> Steps[None]:
     """Drops a region, or a partitioned dictionary with all its parts."""
     if options.identity is None and not names.is_name(name):
         raise NotFound(f"there is no region {name!r}")
-    name = regions.check_name(name)
+    yield from _drop_parts(options, regions.check_name(name), "region")
+
+
+def drop_as(options: Options, name: str, kind: str) -> Steps[None]:
+    """Drops a dictionary, if it exists, as a "cache" or "limiter". Raises FailedPrecondition if it holds other data."""
+    with contextlib.suppress(NotFound):
+        yield from _drop_parts(options, name, kind)
+
+
+def _drop_parts(options: Options, name: str, field: str) -> Steps[None]:
+    """Sends DropRegion with the key in `field`."""
     try:
-        if not (yield from _drop_parts(options, name, "region")):
-            yield from allocator.drop(options.config, name)
+        infos = yield from regions.list_regions(options.config, name)
+        parts = [info for info in infos if name in (info.name, regions.parent_dictionary(info))]
+        if not parts:
+            parts = [(yield from look_up(options, name))]
+        length = sum(info.length for info in parts)
+        for info in [info for info in parts if info.name == name] or parts:  # the others may have lost their part 0
+            yield from _send(options, wire.DROP_REGION, {field: region_key(info)}, length)
     finally:
         options.near_caches.invalidate(name)
-
-
-def drop_as(options: Options, name: str, kind: str) -> Steps[bool]:
-    """Drops a dictionary, if it exists, as a "cache" or "limiter". Raises FailedPrecondition if it holds other data.
-    Returns false if the server is too old to check that."""
-    try:
-        return (yield from _drop_parts(options, name, kind))
-    except NotFound:
-        return True
-    except InvalidArgument:
-        return False
-    finally:
-        options.near_caches.invalidate(name)
-
-
-def _drop_parts(options: Options, name: str, field: str) -> Steps[bool]:
-    """Sends DropRegion with the key in `field`. Returns false if the server lacks that request."""
-    infos = yield from regions.list_regions(options.config, name)
-    parts = [info for info in infos if name in (info.name, regions.parent_dictionary(info))]
-    if not parts:
-        parts = [(yield from look_up(options, name))]
-    length = sum(info.length for info in parts)
-    for info in [info for info in parts if info.name == name] or parts:  # the others may have lost their part 0
-        if (yield from _send(options, wire.DROP_REGION, {field: region_key(info)}, length)) is None:
-            return False
-    return True

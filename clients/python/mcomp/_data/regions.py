@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Named ranges of the grid: the format of their directory, and lookups in it. The directory is stored in the last bytes
-of the initial nodes; see docs/internals/regions.md. allocator.py changes it."""
+of the initial nodes; see docs/internals/regions.md."""
 
 from __future__ import annotations
 
@@ -30,13 +30,10 @@ from ..errors import (
     ProtocolError,
 )
 
-PAGE_BYTES, ENTRY_BYTES, ID_BYTES, SLOTS_MAX, DIMENSIONS_MAX = 4096, 256, 12, 1008, 8
+PAGE_BYTES, ENTRY_BYTES, SLOTS_MAX, DIMENSIONS_MAX = 4096, 256, 1008, 8
 HEADER = struct.Struct("<8sIIQQI4x")
 ENTRY = struct.Struct("<QIIQQQQ24sII64s8QQQ24sII")
 EXTENDED_ADDRESS_AT = 208  # offset of the address in an extended entry
-SLOTS_RESERVED = 16  # slots at the end of a full-size directory that only the servers' migrations use
-# the region that extended entries point to in the fields that older clients read
-PLACEHOLDER, PLACEHOLDER_BYTES = "mcomp/placeholder", 64
 MAGIC, VERSION = b"mcompdir", 1
 IN_USE, DROPPED = 1, 2
 IN_PLACE, ONE_NODE, PROTECTED, EXTENDED, SUSPECT = 1, 2, 4, 8, 16
@@ -66,7 +63,7 @@ class RegionInfo:
     place: int = dataclasses.field(default=0, compare=False, repr=False)  #: slot number in the directory
     # first and last key hash of a part of a split dictionary
     _hashes: tuple[int, int] | None = dataclasses.field(default=None, repr=False)
-    _protected: bool = dataclasses.field(default=False, repr=False)  # older clients may not change the entry
+    _protected: bool = dataclasses.field(default=False, repr=False)  # the entry has the flag PROTECTED
     # the placeholder's address if the region is on added nodes
     _placeholder: int | None = dataclasses.field(default=None, repr=False)
     # a recovery could not verify the entry, so it grants no rights by name
@@ -102,7 +99,7 @@ class Entry(NamedTuple):
         one = self.info
         flags = IN_PLACE * one.in_place | ONE_NODE * one.one_node | PROTECTED * one._protected | SUSPECT * one._suspect
         plain, extended = (one.address, one.length, (one.dtype or "").encode(), len(one.shape)), (0, 0, b"", 0)
-        if one._placeholder is not None:  # older clients see one byte of the placeholder
+        if one._placeholder is not None:  # the plain fields describe one byte of the placeholder
             flags, plain, extended = flags | EXTENDED, (one._placeholder, 1, b"", 0), plain
         return ENTRY.pack(
             one.id,
@@ -166,7 +163,6 @@ class Directory:
                 "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid"
             )
         self.size, self.segment_size = size, segment_size
-        self.total_size = size  # including the added nodes on which regions may be placed
         self.header = header
         self.top = size - PAGE_BYTES  # address of the header
         self.begin: int = (self.top - self.places * ENTRY_BYTES) // PAGE_BYTES * PAGE_BYTES
@@ -265,49 +261,6 @@ class Directory:
         near = difflib.get_close_matches(name, [info.name for info in self.regions()], 1)
         raise NotFound(f"there is no region {name!r}" + (f": did you mean {near[0]}?" if near else ""))
 
-    def free_slot(self) -> int | None:
-        """Returns a free slot, or None if the directory is full."""
-        taken = {entry.place for entry in self.entries}
-        usable = self.places - SLOTS_RESERVED if self.places >= SLOTS_MAX else self.places
-        return next((place for place in range(usable) if place not in taken), None)
-
-    def limit_at(self, address: int) -> int:
-        """Returns the address up to which a region that starts at `address` may extend. The end of the last added node
-        stays free, because the directory moves there when the data is restored into a grid that starts with all these
-        nodes."""
-        return (
-            self.begin
-            if address < self.size
-            else max(self.size, self.total_size - default_directory_pages(self.segment_size) * PAGE_BYTES)
-        )
-
-    def free_bytes(self, node: int) -> int:
-        """Returns the number of bytes on a node that are available to regions and belong to none."""
-        begin = node * self.segment_size
-        end = min(begin + self.segment_size, self.limit_at(begin))
-        return end - begin - sum(max(0, min(one.info.end, end) - max(one.info.address, begin)) for one in self.entries)
-
-    def find_space(
-        self, length: int, alignment: int, node: int | None, used: Sequence[tuple[int, int]] = ()
-    ) -> int | None:
-        """Returns a free address for a new region, or None. Prefers the initial nodes, and then a range on a single
-        node. `used` lists (start, end) ranges that are in use but belong to no region."""
-        taken = sorted([(entry.info.address, entry.info.end) for entry in self.entries] + list(used))
-        k = self.segment_size
-        ranges = []
-        for start in 0, self.size:
-            limit = self.limit_at(start)
-            ranges += [(first, min(first + k, limit)) for first in range(start, limit, k) if node in (None, first // k)]
-            ranges += [(start, limit)] if node is None else []
-        for first, end in ranges:
-            at = -(-first // alignment) * alignment
-            for begins, ends in taken:
-                if begins < at + length and ends > at:
-                    at = -(-ends // alignment) * alignment
-            if at + length <= end:
-                return at
-        return None
-
 
 def read_directory(size: int, segment_size: int, read_bytes: Callable[[int, int], bytes]) -> Directory:
     """Reads the directory from immutable data, such as a snapshot."""
@@ -365,13 +318,12 @@ def load(config: Config) -> Steps[Directory]:
 
 
 def _learn_nodes(config: Config, directory: Directory) -> Steps[Directory]:
-    """Makes sure that the nodes of all entries are known, and lets the directory place regions on the added nodes."""
+    """Makes sure that the nodes of all entries are known."""
     for entry in directory.entries:
         if entry.info.end > config.total_size and entry.info.end > (yield refresh_nodes()) * config.segment_size:
             raise DataLoss(
                 f"entry {entry.place} of the region directory is damaged: the grid has no node at its address {entry.info.address:#x}"
             )
-    directory.total_size = config.total_size
     return directory
 
 
@@ -538,9 +490,8 @@ def decode_listed(config: Config, slots: int, listed: Sequence[Any]) -> Steps[Di
 
 
 def search(config: Config, name: str, fallback: Sequence[int] = ()) -> Steps[Directory]:
-    """Returns at least the entries of a region and of its other parts, or all entries if the name is empty. That is
-    not enough for changing the directory. While its node does not respond, the nodes in `fallback` may answer. Raises
-    NotFound if there is no directory."""
+    """Returns at least the entries of a region and of its other parts, or all entries if the name is empty. While the
+    directory's node does not respond, the nodes in `fallback` may answer. Raises NotFound if there is no directory."""
     _, found = yield from send_look_up(config.nodes - 1, fallback, name=names.encode(name))
     if found is None:
         return (yield from load(config))

@@ -109,7 +109,7 @@ class DaemonConnection:
         if address is None:
             raise FailedPrecondition(
                 f"node {self.node} has no snapshot_address in mcomp.cfg: give each node one, as in node {self.node} "
-                '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }. Servers before 0.4 do not report it: open the grid with that file',
+                '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }',
                 node=self.node,
             )
         *first, last = parse_numeric(address) or await ServerAddress(address).start_lookup().wait_async()
@@ -228,8 +228,8 @@ class DaemonConnection:
         return self.unwrap_result(await self.receive(seconds), result)
 
     async def pull_file(self, seconds: float | None, name: str, **fields: Any) -> Any:
-        """Returns a part of a snapshot. Before 0.8, a daemon refuses the request if it is serving eight others, so
-        it is repeated until the timeout. For a point in time, the same status can mean a full disk, and is final."""
+        """Returns a part of a snapshot. While the daemon is short of connections or memory, the request is repeated
+        until the timeout. For a point in time, the same status can mean a full disk, and is final."""
         end = time.monotonic() + (math.inf if seconds is None else seconds)
         while True:
             await self.send("pull_file", seconds, name=name, **fields)

@@ -20,7 +20,6 @@ from .._data.calls import Call
 from .._data.driver import Steps
 from ..errors import Error, TimedOut
 from .parts import STEPS_MAX, Structure, pack_step
-from .values import SHORT_BYTES_MAX
 from .waits import OUTAGE
 
 T = TypeVar("T")
@@ -49,7 +48,6 @@ class _Turn:
     over: asyncio.Future[float] | None = None  # gets `answered_at`; created by the first successor
     appends: list[_Append] | None = None  # while more may be added
     size = 0  # bytes of `appends`
-    is_long = False  # servers before 0.6 number long jobs first, so `appends` are all long or all short
     task: asyncio.Task[None]  # sends `appends`
 
     def __init__(self, keys: Collection[Any], mode: Mode) -> None:
@@ -225,12 +223,10 @@ class CallOrder:
             return await self.run(self.structure.step(kind, fields, key=fields.get("key", b"")), key)
         size = len(pack_step(self.grid.config, kind, fields)) + STEP_OVERHEAD_BYTES
         size_max = min(GROUP_BYTES_MAX if key is ENTIRE else KEY_GROUP_BYTES_MAX, self.grid.config.max_message // 2)
-        (content,) = fields["value"].values()
-        is_long = isinstance(content, bytes) and len(content) > SHORT_BYTES_MAX
         is_full = len(turn.appends or ()) == STEPS_MAX or turn.size + size > size_max
-        if turn.appends is None or turn.over is not None or is_full or is_long != turn.is_long:
+        if turn.appends is None or turn.over is not None or is_full:
             turn = self._enter((key,), "write")
-            turn.appends, turn.is_long = [], is_long
+            turn.appends = []
             turn.task = asyncio.create_task(self._send_appends(turn, turn.appends))
         result, layout = asyncio.get_running_loop().create_future(), self.structure.layout
         turn.appends.append(_Append(kind, fields, time.monotonic(), result))

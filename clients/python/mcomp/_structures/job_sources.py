@@ -11,7 +11,7 @@ from typing import Any
 
 from .._base import wire
 from .._data.driver import Steps
-from ..errors import Error, NotFound, PermissionDenied, Status
+from ..errors import Error, NotFound, PermissionDenied
 from . import waits
 from .job_messages import pack_select
 from .layout import PartLocation
@@ -102,9 +102,9 @@ Members = tuple[tuple[Source, bytes], ...]  # queues, each with its serialized P
 class Group(Watchable):
     """The queues of one node, which a single JobSelect examines."""
 
-    def __init__(self, node: int, members: Members, old_nodes: set[int]) -> None:
+    def __init__(self, node: int, members: Members) -> None:
         super().__init__(members[0][0].steps)
-        self.node, self.old_nodes = node, old_nodes
+        self.node = node
         self.sources, self.parts = [source for source, _ in members], b"".join(part for _, part in members)
         self.first: Source | None = None  # the first queue that has a job
         self.has_more = True  # true if there may be jobs besides that one
@@ -115,11 +115,7 @@ class Group(Watchable):
         call.waits, sent_at = seconds > 0, time.monotonic()
         try:
             found = yield call
-        except Error as error:
-            if error.status is Status.UNIMPLEMENTED:
-                self.old_nodes.add(self.node)
-            elif not isinstance(error, (NotFound, PermissionDenied)):
-                raise
+        except (NotFound, PermissionDenied):
             for source in self.sources:
                 source.needs_take = True
             return True
@@ -138,7 +134,6 @@ class Selector:
         self.sources = sources
         self.watchables: list[Watchable] = list(sources)  # the groups, and the queues that are in none
         self._groups: dict[Members, Group] = {}
-        self._old_nodes: set[int] = set()  # their servers lack JobSelect
         self._grouped_by: object = None  # the input from which the groups were built
         self._valid_from = 0.0  # what a node has found before this monotonic time is out of date
 
@@ -148,21 +143,22 @@ class Selector:
         if len(self.sources) <= UNGROUPED_MAX:
             return
         parts = [source.groupable_part() for source in self.sources]
-        if (parts, len(self._old_nodes)) != self._grouped_by:
-            self._grouped_by = parts, len(self._old_nodes)
+        if parts != self._grouped_by:
+            self._grouped_by = parts
             self._regroup(parts)
 
     def _regroup(self, parts: Sequence[PartLocation | None]) -> None:
         by_node: dict[int, list[tuple[Source, bytes]]] = {}
         for source, part in zip(self.sources, parts):
             source.group = None
-            if part and (node := part.address // source.steps.grid.config.segment_size) not in self._old_nodes:
+            if part:
+                node = part.address // source.steps.grid.config.segment_size
                 by_node.setdefault(node, []).append((source, part.field))
         earlier, self._groups = self._groups, {}
         for node, queues in by_node.items():
             for start in range(0, len(queues), GROUP_MAX):
                 members = tuple(queues[start : start + GROUP_MAX])
-                group = self._groups[members] = earlier.get(members) or Group(node, members, self._old_nodes)
+                group = self._groups[members] = earlier.get(members) or Group(node, members)
                 for source in group.sources:
                     source.group = group
         self.watchables = [*self._groups.values(), *(source for source in self.sources if source.group is None)]

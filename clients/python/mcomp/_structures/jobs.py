@@ -382,8 +382,7 @@ class Queue:
 
     def failed_page(self, limit: int = 100, cursor: int | None = None) -> tuple[list[Job], int | None]:
         """Return up to ``limit`` failed jobs, and the cursor of the next page, which is None after the last. The pages
-        are in no particular order, and the last may be empty. Servers of release 0.3 may return more than ``limit``
-        jobs."""
+        are in no particular order, and the last may be empty."""
         jobs, cursor = self._grid._steps(self._steps.failed_page(limit, cursor), None)
         return [Job(self._grid, self._steps, job) for job in jobs], cursor
 

@@ -100,7 +100,7 @@ class Opener:
         state, count = self.structure.check_state(found), max(1, found.dict.options.parts)
         parts = [PartLocation(first, found.id, equal_range(0, count))]
         for number in range(1, count):
-            info = yield from self._find_region(self._part_name(number), number, first)
+            info = yield from self._find_region(self._part_name(number), first)
             parts.append(PartLocation(info, found.id, equal_range(number, count)))
             if len(known) < count or self._must_open(parts[-1]):
                 later = (yield from self._send(info, found.id)) or (yield from self._create_later(info, found))
@@ -125,13 +125,13 @@ class Opener:
             _add_counts(states[0], state)
         return Layout([PartLocation(info, ids.get(info.name, toggle_id(seed, info))) for info in parts]), states[0]
 
-    def _find_region(self, name: str, number: int = 0, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
+    def _find_region(self, name: str, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
         """Returns a part's region, creating it if there is none. A later part has none until the dictionary's creator
         finishes."""
         if name not in self.regions:
             try:
                 self.regions[name], self.expected_bytes[name] = yield from create_region(
-                    self.structure, name, number, parent, self.is_read
+                    self.structure, name, parent, self.is_read
                 )
             except NotFound:
                 raise _Moved from None

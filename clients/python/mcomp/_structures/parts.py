@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from .._base import names, wire
 from .._base.units import Duration, Size, to_bytes, to_seconds, check_whole_number
 from .._data import region_requests, regions, strict_names
-from .._data.calls import result, run_plan
+from .._data.calls import explain_old_server, result, run_plan
 from .._data.driver import Steps
 from .._txn.coordinator import Reason, Says
 from .._txn.plan import Plan, Share
@@ -25,7 +25,7 @@ from ..errors import Error, InvalidArgument, NotFound, ResourceExhausted, TimedO
 from .layout import Layout, PartLocation
 from .opening import Opener
 from .placement import ALIGNMENT, LENGTH_MIN, given_length, grow_region, may_start_small, round_up
-from .requests import Message, Parser, explain_old_server, part_request
+from .requests import Message, Parser, part_request
 from .single_flight import run_shared
 from .values import Codec, Serializer
 from .waits import Missing

@@ -18,7 +18,7 @@ from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
 from .job_messages import pack_change, pack_put, pack_take
 from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
-from .values import SHORT_BYTES_MAX, Serializer, from_numpy, check_value_length
+from .values import Serializer, from_numpy, check_value_length
 from .waits import Missing
 
 ATTEMPTS, LEASE_S, PAUSE_S, MAX_PAUSE_S = 5, 30.0, 10.0, 3600.0  # defaults of Grid.jobs()
@@ -192,7 +192,7 @@ class QueueOps(Structure):
             raise TypeError(f"a {type(values).__name__} is a single job: pass a list of values, or use put()")
         delay_ms = milliseconds(delay, "delay")
         batches: list[list[Any]] = []
-        total, was_long = 0, None
+        total = 0
         for index, value in enumerate(map(self.codec.encode, values)):
             (content,) = value.values()
             size = len(content) if isinstance(content, bytes) else 0
@@ -200,10 +200,9 @@ class QueueOps(Structure):
                 check_value_length(self.grid.config.max_message, size)
             except InvalidArgument as error:
                 raise InvalidArgument(f"item {index}: {error}") from None
-            is_long = size > SHORT_BYTES_MAX  # servers of 0.5 would number long jobs before short ones
-            if is_long != was_long or len(batches[-1]) == BATCH_JOBS or total + size > BATCH_BYTES:
+            if not batches or len(batches[-1]) == BATCH_JOBS or total + size > BATCH_BYTES:
                 batches.append([])
-                total, was_long = 0, is_long
+                total = 0
             batches[-1].append(("job_put", {"value": value, "delay_ms": delay_ms}))
             total += size
         return self._put_batches(batches)
@@ -295,8 +294,7 @@ class QueueOps(Structure):
         return JobCounts(state.waiting, state.delayed, state.taken, state.failed)
 
     def failed_page(self, limit: int, cursor: int | None) -> Steps[tuple[list[Any], int | None]]:
-        """Returns `limit` failed jobs as Job messages, and the next cursor, or fewer and None. Servers of release 0.3
-        may return more."""
+        """Returns `limit` failed jobs as Job messages, and the next cursor, or fewer and None."""
         check_whole_number(limit, "limit")
         if not 0 < limit < 1 << 32:
             raise InvalidArgument(f"limit {limit} is out of range: use a positive integer below 2**32")
@@ -310,7 +308,7 @@ class QueueOps(Structure):
                 )
             except Missing:
                 return [], None
-            jobs += [job for job in page.jobs if job.phase == FAILED]
+            jobs += page.jobs
             cursor = page.next or None
             if cursor is None or len(jobs) >= limit:
                 return sorted(jobs, key=operator.attrgetter("number")), cursor
@@ -325,8 +323,8 @@ class QueueOps(Structure):
         count, cursor = 0, None
         while True:
             jobs, cursor = yield from self.failed_page(BATCH_JOBS, cursor)
-            for start in range(0, len(jobs), BATCH_JOBS):
-                count += yield from self._change_batch(kind, jobs[start : start + BATCH_JOBS])
+            if jobs:
+                count += yield from self._change_batch(kind, jobs)
             if cursor is None:
                 return count
 

@@ -12,7 +12,7 @@ from .._data.epochs import are_stale, confirm
 from .._data.driver import Steps
 from .._data.regions import RegionBase, RegionInfo
 from .._data.retries import NO_RETRIES
-from ..errors import Aborted, Error, NotFound, OutOfRange, Status, make_error
+from ..errors import Aborted, NotFound, OutOfRange
 from .layout import PartLocation
 
 if TYPE_CHECKING:
@@ -62,17 +62,6 @@ def part_request(
     return node_request(node, kind, part.field + rest, epochs.get(node, 0), parser)
 
 
-def explain_old_server(error: Error, node: int, missing: str = "dictionaries, queues and logs") -> Error:
-    """Replaces an UNIMPLEMENTED error with one that asks for a server upgrade. Returns other errors unchanged."""
-    if error.status is not Status.UNIMPLEMENTED:
-        return error
-    return make_error(
-        error.status,
-        f"the server of node {node} is of an earlier release, which has no {missing}: upgrade the servers first",
-        node=node,
-    )
-
-
 def send_open(grid: Any, info: RegionInfo, seen: Epochs, part_id: int, fields: dict[str, Any]) -> Steps[Any]:
     """Sends OpenPart guarded by epochs, so that the node never acts on another region's bytes. `seen` has the nodes'
     epochs from before `info` was read. Raises one of REGION_GONE_ERRORS if the region is no longer there."""
@@ -87,5 +76,3 @@ def send_open(grid: Any, info: RegionInfo, seen: Epochs, part_id: int, fields: d
             if not are_stale(region, epochs):
                 raise
             retries = yield from retries.pause(error)
-        except Error as error:
-            raise explain_old_server(error, info.address // grid.config.segment_size) from None

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keeps the threads and tasks of a process from opening, creating or growing structures all at once.
 
-Each would read the directory and scan the same memory, and all but one would then lose the race to change the
-directory. So one call leads, and the others wait. This is only an optimization: the work is safe to do concurrently. A
-waiter therefore takes over if the leader is cancelled or stalls, for example in a blocked event loop, and makes its own
-attempt before it times out.
+Each would send the same requests. So one call leads, and the others wait. This is only an optimization: the work is
+safe to do concurrently. A waiter therefore takes over if the leader is cancelled or stalls, for example in a blocked
+event loop, and makes its own attempt before it times out.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, Any, Callable, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base.portable import call_after_fork
 from .._data.calls import Call, result
@@ -52,13 +51,13 @@ call_after_fork(_flights.clear)
 
 
 class _Poller:
-    """Wakes the calls of one engine that wait for the same thing, all together or one at a time. It polls, because the
-    leader may be in another thread."""
+    """Wakes the calls of one engine that wait for the same flight. It polls, because the leader may be in another
+    thread."""
 
     timer: list[Any] | None = None  # owned by the engine
 
-    def __init__(self, engine: Engine, is_busy: Callable[[], bool], wakes_all: bool) -> None:
-        self.engine, self.is_busy, self.wakes_all = engine, is_busy, wakes_all
+    def __init__(self, engine: Engine, flight: _Flight) -> None:
+        self.engine, self.flight = engine, flight
         self.waiters: deque[SleepOp] = deque()
         self.pause = POLL_FIRST_S
 
@@ -72,12 +71,12 @@ class _Poller:
 
     def on_time(self) -> None:
         """Polls once."""
-        is_free = not self.is_busy()
+        is_free = not self.flight.is_running()
         self.pause = POLL_FIRST_S if is_free else min(self.pause * POLL_GROWTH, POLL_LAST_S)
         while self.waiters and (is_free or self.waiters[0].done):
             waiter = self.waiters.popleft()
             if not waiter.done:
-                waiter.value, is_free = True, self.wakes_all
+                waiter.value = True
                 waiter.finish()
         if self.waiters:
             self.engine.set_due(self, self.engine.now + self.pause)
@@ -87,11 +86,11 @@ class _Poller:
 _pollers: weakref.WeakValueDictionary[Hashable, _Poller] = weakref.WeakValueDictionary()
 
 
-def _wait_while(subject: Hashable, is_busy: Callable[[], bool], wakes_all: bool) -> Call[Any]:
-    """Returns a call that waits while `is_busy()`. Waits with the same subject share a poller."""
+def _wait_for(flight: _Flight) -> Call[Any]:
+    """Returns a call that waits while the flight is running."""
 
     def start(engine: Engine, timeout: float) -> SleepOp:
-        return _pollers.setdefault((id(engine), subject), _Poller(engine, is_busy, wakes_all)).add(timeout)
+        return _pollers.setdefault((id(engine), flight), _Poller(engine, flight)).add(timeout)
 
     call: Call[Any] = Call((), start, result)
     call.waits = call.is_told = True  # it must not use up the leader's sessions, and hooks only see requests
@@ -132,7 +131,7 @@ def run_shared(key: Hashable, steps: Steps[T]) -> Steps[T]:
         flight = _flights.setdefault(key, own)
         if flight is own or not flight.is_running():
             return (yield from _lead(key, flight, steps))
-        wait = _wait_while(flight, flight.is_running, wakes_all=True)
+        wait = _wait_for(flight)
         wait.flight = wait.window = flight
         if not (yield wait):
             return (yield from steps)
@@ -142,16 +141,3 @@ def run_shared(key: Hashable, steps: Steps[T]) -> Steps[T]:
         if flight.error is not None and (has_waited or not isinstance(flight.error, Missing)):
             raise copy.copy(flight.error)
         has_waited = True
-
-
-def run_in_turn(key: Hashable, steps: Steps[T]) -> Steps[T]:
-    """Runs the steps when no other call is running steps with this key."""
-
-    def is_busy() -> bool:
-        current = _flights.get(key)
-        return current is not None and current.is_running()
-
-    while is_busy():
-        if not (yield _wait_while(key, is_busy, wakes_all=False)):
-            return (yield from steps)
-    return (yield from _lead(key, _flights.setdefault(key, _Flight()), steps))

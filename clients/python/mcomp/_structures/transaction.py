@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypeVar, Union, cas
 from .._base import wire
 from .._base.units import Duration
 from .._data import calls
-from .._data.calls import Committed
+from .._data.calls import Committed, explain_old_server
 from .._data.epochs import execute
 from .._data.driver import Steps
 from .._txn.coordinator import Reason, Says
@@ -37,7 +37,6 @@ from .parts import (
     StepResult,
 )
 from .queue_ops import Key, retry_fields
-from .requests import explain_old_server
 from .values import decode
 
 if TYPE_CHECKING:

@@ -171,8 +171,8 @@ def decode_text(content: bytes) -> str | bytes:
 
 
 def decode(value: Any) -> Any:
-    """Return the object in a Value message. Malformed text or JSON, which clients up to 0.3 could store, is returned as
-    bytes."""
+    """Return the object in a Value message. Malformed text or JSON, which a client may have stored unchecked, is
+    returned as bytes."""
     kind = value.WhichOneof("value")
     if kind == "text":
         return decode_text(value.text)
