@@ -32,6 +32,13 @@ class LargeValues(unittest.TestCase):
     def assert_same(self, found: Any, expected: Any) -> None:
         self.assertTrue(found == expected, "the values differ")  # without a diff of megabytes
 
+    def test_long_and_short_jobs_keep_their_order(self) -> None:
+        self.start()
+        values = [b"first", LONGEST[:5000], b"third", LONGEST[:6000], b"fifth"]
+        numbers = self.queue.put_many(values)
+        self.assertEqual(numbers, sorted(numbers))
+        self.assert_same([self.queue.take().data for _ in values], values)
+
     def test_every_call_returns_the_longest_value(self) -> None:
         self.start()
         items = {"k" * 1024: LONGEST, "other": LONGEST[::-1], "short": 1}

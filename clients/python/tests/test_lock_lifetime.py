@@ -10,15 +10,13 @@ import itertools
 import os
 import subprocess
 import sys
-import threading
 import unittest
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 
 import support
+from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 from test_interrupts import Interrupt, Interrupted
-from test_lock_sharing import LockCase, hold, lose
 
 import mcomp
 
@@ -27,7 +25,25 @@ import os, sys, mcomp
 grid = mcomp.Grid(sys.argv[1], timeout=240)
 os.kept = grid, grid.lock("kept", lease=30), dict(sys.modules)
 """
+LOCK_TWICE = """
+import sys, mcomp
+grid = mcomp.Grid(sys.argv[1], timeout=240)
+with grid.lock("members", shared=True), grid.lock("members", shared=True), grid.lock("twice", lease=30) as lock:
+    for options in {"wait": False}, {"timeout": 0.05}, {"shared": True}, {}:
+        try:
+            grid.lock("twice", **options)
+        except (mcomp.TimedOut, RuntimeError) as error:
+            print(type(error).__name__, "not re-entrant" in str(error), lock.is_held)
+    lock.release()
+    grid.lock("twice").release()
+"""
+REUSED = r"grid\.lock\(\) once for each block"
 ENTER_LINE = mcomp.Lock.__enter__.__code__.co_firstlineno
+
+
+def hold(lock):
+    with lock:
+        yield lock._ticket
 
 
 def first(rows):
@@ -43,7 +59,23 @@ class Signal(Interrupt):
             super().__call__(frame, event, function)
 
 
-class Lifetime(LockCase):
+class Lifetime(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.real = cls.enterClassContext(real.Grid(nodes=1, segment_size="8MiB"))
+
+    def setUp(self):
+        self.pool = self.enterContext(ThreadPoolExecutor(1))
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.name = self._testMethodName
+
+    def run_program(self, source):
+        environment = {**os.environ, "PYTHONPATH": str(support.PACKAGE)}
+        command = [sys.executable, "-c", source, self.real.config]
+        return subprocess.check_output(
+            command, env=environment, stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S
+        )
+
     def lock(self):
         return self.grid.lock(self.name, lease=30, timeout=PATIENCE_S)
 
@@ -55,68 +87,79 @@ class Lifetime(LockCase):
         gc.disable()
         self.addCleanup(gc.enable)
         for rows in hold, hold_in_stack:
-            lock = self.lock()
-            for _ in range(2):
-                ticket = first(rows(lock))
-                self.assertTrue(ticket.is_released)
+            self.assertTrue(first(rows(self.lock())).is_released)
 
-    def test_second_entry_is_deprecated(self):
-        async def enter_twice():
+    def test_second_entry_is_refused_and_spares_the_first(self):
+        with self.lock() as lock:
+            self.assertRaisesRegex(RuntimeError, REUSED, list, hold(lock))
+            self.assertRaisesRegex(RuntimeError, REUSED, self.pool.submit(list, hold(lock)).result)
+            self.grid.transaction().fence(lock).commit()
+            self.assertTrue(lock.is_held)
+        self.assertRaisesRegex(RuntimeError, REUSED, list, hold(lock))
+        self.assertFalse(lock.is_held)
+
+    def test_second_entry_is_refused_with_asyncio(self):
+        async def enter(manager):
+            async with manager:
+                pass
+
+        async def main():
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 taking = grid.lock(self.name, lease=30)
                 async with taking as lock:
-                    for again in taking, lock:
-                        with self.assertRaises(DeprecationWarning):
-                            await again.__aenter__()
+                    for again in enter(taking), enter(lock), taking:
+                        with self.assertRaisesRegex(RuntimeError, REUSED):
+                            await again
                     self.assertTrue(lock.is_held)
+                self.assertFalse(lock.is_held)
+                lock = await grid.lock(self.name, lease=30)
+                await enter(lock)
+                self.assertFalse(lock.is_held)
 
-        with warnings.catch_warnings():
-            warnings.filterwarnings("error", "entering a lock")
-            asyncio.run(enter_twice())
-            with self.lock() as lock:
-                self.assertRaises(DeprecationWarning, lock.__enter__)
-                self.assertTrue(lock.is_held)
-        with self.assertWarnsRegex(DeprecationWarning, "once for each block") as caught, lock:
-            self.assertTrue(lock.is_held)
-        self.assertEqual(caught.filename, __file__)
+        asyncio.run(main())
 
-    def test_release_after_a_refused_entry_spares_the_next_holder(self):
-        lock = self.lock()
-        lose(lock._ticket)
-        self.assertRaises(mcomp.FailedPrecondition, self.pool.submit(lock.__enter__).result)
-        self.assertRaises(mcomp.FailedPrecondition, lock.__enter__)
-        lock.release()
-        with lock:
+    def test_released_or_lost_lock_cannot_be_entered(self):
+        released = self.lock()
+        released.release()
+        self.assertRaisesRegex(RuntimeError, REUSED, list, hold(released))
+        lost = self.lock()
+        lost._ticket.locker.leave(lost._ticket)
+        wait_until(lambda: not lost.is_held)
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "was lost", list, hold(lost))
+
+    def test_any_thread_may_use_and_release_the_lock(self):
+        with self.lock() as lock:
+            self.pool.submit(lambda: self.grid.transaction().fence(lock).commit()).result()
             self.pool.submit(lock.release).result()
-            self.assertTrue(self.passes(lock) and lock.is_held)
+            self.assertFalse(lock.is_held)
+            successor = self.lock()
+        self.assertRaises(mcomp.CompareFailed, self.grid.transaction().fence(lock).commit)
+        self.grid.transaction().fence(successor).commit()
 
-    def test_next_call_of_a_function_is_not_in_its_block(self):
-        def job(stack):
-            if stack:
-                stack.enter_context(lock)
-            else:
-                with lock:
-                    pass
+    def test_only_thread_does_not_wait_for_itself(self):
+        expected = ["TimedOut False True"] * 2 + ["RuntimeError True True"] * 2
+        self.assertEqual(self.run_program(LOCK_TWICE).splitlines(), expected)
 
-        lock = self.lock()
-        with contextlib.ExitStack() as stack:
-            self.pool.submit(job, stack).result()
-            self.assertRaises(RuntimeError, self.pool.submit(job, None).result)
+    def test_thread_waits_for_a_generator_that_it_has_passed_on(self):
+        def finish():
+            wait_until(lambda: self.grid.watch_lock(self.name).waiting)
+            rows.close()
 
-    def test_tracer_still_gets_its_events(self):
-        def trace(frame, event, _):
-            if frame.f_code is hold.__code__:
-                events.append(event)
-                return trace
-            return None
+        rows = hold(self.lock())
+        next(rows)
+        self.pool.submit(finish)
+        self.grid.lock(self.name).release()
 
-        events, previous, rows = [], sys.gettrace(), hold(self.lock())
-        sys.settrace(trace)
-        try:
-            next(rows)
-        finally:
-            sys.settrace(previous)
-        self.assertEqual(events, ["call", "line", "line", "return"])
+    def test_task_waits_for_a_generator_that_it_has_abandoned(self):
+        async def stream(grid):
+            async with grid.lock(self.name) as lock:
+                yield lock.number
+
+        async def main():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                return {await stream(grid).__anext__() for _ in range(3)}
+
+        self.assertEqual(len(asyncio.run(main())), 3)
 
     def test_signal_does_not_leave_the_lock_held(self):
         """Before the first statement of __enter__(), the object is still an acquisition without a block."""
@@ -165,33 +208,8 @@ class Lifetime(LockCase):
         lock.__exit__(None, None, None)
         self.assertFalse(lock.is_held)
 
-    def test_polling_while_another_thread_runs_a_generator(self):
-        def rows():
-            with lock:
-                while True:
-                    yield sum(range(50))
-
-        def resume():
-            while not is_done.is_set():
-                first(steps)
-
-        lock, is_done = self.lock(), threading.Event()
-        list(hold(lock))
-        steps = rows()
-        self.pool.submit(next, steps).result()
-        with ThreadPoolExecutor(1) as other:
-            other.submit(resume)
-            try:
-                self.assertTrue(self.pool.submit(lambda: all(lock.is_held for _ in range(20000))).result())
-            finally:
-                is_done.set()
-        steps.close()
-
     def test_exit_prints_nothing(self):
-        command = [sys.executable, "-c", KEEP_UNTIL_EXIT, self.real.config]
-        environment = {**os.environ, "PYTHONPATH": str(support.PACKAGE)}
-        result = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=True)
-        self.assertEqual(result.stdout.decode(), "")
+        self.assertEqual(self.run_program(KEEP_UNTIL_EXIT), "")
 
 
 if __name__ == "__main__":

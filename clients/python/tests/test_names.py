@@ -13,8 +13,7 @@ from lib.names import NamesGrid
 from lib.waiting import PATIENCE_S, wait_until
 import mcomp
 import mcomp.aio
-from mcomp._base import wire
-from mcomp._data import region_requests, regions
+from mcomp._data import regions
 
 MIB = 1 << 20
 USERS = {
@@ -195,22 +194,6 @@ class Ranges(Case):
     def test_memory_that_another_user_can_access_is_refused(self):
         root = self.open_as("root")
         self.assertRaisesRegex(mcomp.ResourceExhausted, "another user", root.create_region, "large", 16 * MIB)
-
-    def test_the_client_does_the_work_for_an_earlier_server(self):
-        grid = self.open_as("root")
-        with mock.patch.object(
-            region_requests._RegionOp,
-            "encode",
-            autospec=True,
-            side_effect=lambda _, piece, __: [wire.frame(wire.Request(id=piece.id))],
-        ):
-            self.assertRaises(mcomp.NotFound, grid.region, "a:b")
-            # the node would have avoided the user's range
-            self.assertEqual(grid.create_region("a:b", 100).info.address, 0)
-            self.assertEqual(len(grid.grow_region("a:b", 200)), 200)
-            grid.dict("d")["key"] = 1
-            grid.drop_region("a:b")
-        self.assertEqual([info.name for info in grid.regions()], ["dict/d"])
 
 
 class WithoutTls(unittest.TestCase):

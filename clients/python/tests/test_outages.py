@@ -32,7 +32,7 @@ class Outages(unittest.TestCase):
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S, hooks=[hook]) as grid:
             self.assertEqual(len(grid.regions()), 1)
             with self.assertRaisesRegex(mcomp.TimedOut, "keep changing the region directory"):
-                grid._steps(regions.load(grid.config), None)  # as with an older server
+                grid._steps(regions.load(grid.config), None)  # as when a listing exceeds max_message
 
     def test_growth_that_has_no_effect(self) -> None:
         entries = self.grid.dict("full", "1MiB")

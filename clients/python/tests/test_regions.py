@@ -177,6 +177,11 @@ class Regions(unittest.TestCase):
             self.grid.create_region("sessions", 100, exist_ok=True).info, self.grid.region("sessions").info
         )
 
+    def test_invalid_new_length(self) -> None:
+        self.grid.create_region("short", 64)
+        for length in 0, 8, 1 << 64:
+            self.assertRaises(mcomp.InvalidArgument, self.grid.grow_region, "short", length)
+
     def test_nonzero_bytes_are_never_allocated(self) -> None:
         self.grid.write(5000, b"mine")
         for name, length in (("large", 900 << 10), ("small", 4096)):

@@ -134,8 +134,6 @@ class Regions(unittest.TestCase):
             with self.subTest(case["name"]):
                 if "tail" in case:
                     self.check_directory(case)
-                elif "taken" in case:
-                    self.check_place(case)
                 for one in case.get("names", ()):
                     self.assertEqual(_regions.names.is_plain(one["name"]), one["valid"])
                 for one in case.get("spellings", ()):
@@ -185,14 +183,6 @@ class Regions(unittest.TestCase):
         for one in keys:
             part = layout.part_for(bytes.fromhex(one["key"]))
             self.assertEqual((part.info.name, str(part.id)), (one["region"], one["id"]))
-
-    def check_place(self, case):
-        k = int(case["segment_size"])
-        directory = _regions.Directory(k * case["nodes"], k, _regions.HEADER.pack(_regions.MAGIC, 1, case["places"], 1, 1, 0))
-        directory.entries = [_regions.Entry(i, 1, mcomp.RegionInfo("r", int(one["address"]), int(one["length"]))) for i, one in enumerate(case["taken"])]
-        directory.total_size += k * case.get("added_nodes", 0)
-        found = directory.find_space(int(case["length"]), int(case["alignment"]), case["node"])
-        self.assertEqual(None if found is None else str(found), case["address"])
 
 
 class Configurations(unittest.TestCase):

@@ -7,7 +7,6 @@ import random
 import re
 import struct
 import unittest
-from unittest import mock
 
 from lib import case, txn
 from lib.names import NamesGrid
@@ -155,9 +154,9 @@ class Quotas(Case):
 class Ranges(Case):
     def test_a_part_leaves_its_own_users_range_and_enters_no_other(self):
         own = 'read = "0..2MiB"  write = "0..2MiB"'
-        shop = self.start({**users("16MiB", own), "stranger": 'read = "2MiB..12MiB"'})
-        with mock.patch("mcomp._data.region_requests._send", lambda *_: iter(())):  # placed as by an earlier release
-            self.open_as("root").dict("shop:cart", MIB)["key"] = 1
+        shop = self.start(users("16MiB"))
+        self.open_as("root").dict("shop:cart", MIB)["key"] = 1
+        self.grid.set_users({**users("16MiB", own), "stranger": 'read = "2MiB..12MiB"'})
         self.assertEqual(shop.region("dict/shop:cart").info.address, 0)
         self.assertGreaterEqual(shop.grow_region("dict/shop:cart", 4 * MIB).info.address, 12 * MIB)
         self.assertEqual(shop.dict("shop:cart")["key"], 1)

@@ -37,13 +37,6 @@ def for_this_thread(module: str, name: str) -> Any:
     return unpatched(module, name) if hasattr(_local, "is_native") else getattr(sys.modules[module], name)
 
 
-def current_task() -> Any:
-    """Returns the running asyncio task, or None. Does not import asyncio."""
-    asyncio: Any = sys.modules.get("asyncio")
-    # another thread may still be importing the module
-    return asyncio.current_task() if hasattr(asyncio, "current_task") and asyncio._get_running_loop() else None
-
-
 def socket_pair() -> tuple[socket.socket, socket.socket]:
     """Like socket.socketpair(). Any thread may use the sockets, whereas gevent's belong to one."""
     one, other = socket.socketpair()

@@ -23,7 +23,7 @@ import weakref
 from collections import deque
 from typing import TYPE_CHECKING, Any, Callable
 
-from .._base import names, wire
+from .._base import wire
 from .._base.hooks import logger
 from .._base.portable import boot_time as now
 from .._base.threads import GreenletHandle, has_gevent, start_thread, unpatched
@@ -160,7 +160,7 @@ class Locker:
         self.name = f"{socket.gethostname()} {os.getpid()}"
         self.nodes: dict[int, NodeLockState] = {}
         self.tickets: dict[int, Ticket] = {}  # all tickets that a node may know, by number
-        # for each name or address, the ticket with which a block was last entered
+        # for each name or address, the ticket with which the main thread last entered a block
         self.entered: weakref.WeakValueDictionary[str | int, Ticket] = weakref.WeakValueDictionary()
         # actions that need the engine. They must be idempotent: an interrupted one runs again
         self.actions: deque[Callable[[], None]] = deque()
@@ -186,6 +186,8 @@ class Locker:
         if self.has_gevent:
             self._acquire_in_greenlet(ticket, timeout)
             return
+        if ticket.wait and timeout == math.inf:
+            self._check_deadlock(ticket)
         wakeup: queue.SimpleQueue[Ticket | Error | None] = queue.SimpleQueue()
         ticket.done = wakeup.put
         self._submit(ticket, timeout)
@@ -203,6 +205,17 @@ class Locker:
         self.waiting.pop(wakeup, None)
         if isinstance(outcome, Error):
             raise outcome
+
+    def _check_deadlock(self, request: Ticket) -> None:
+        """Raises RuntimeError if the application's only thread is about to wait for its own block. With more threads,
+        the block may be in a generator that another one finishes."""
+        outer = self.entered.get(request.place or request.address)
+        is_excluded = outer is not None and outer.is_held and not (outer.shared and request.shared)
+        if is_excluded and set(threading.enumerate()) == {threading.current_thread(), self.thread}:
+            raise RuntimeError(
+                f"this thread is inside {request.describe()}, and would wait for itself: grid.lock() is not "
+                "re-entrant, so pass the outer block's lock object to the inner code"
+            )
 
     def _acquire_in_greenlet(self, ticket: Ticket, timeout: float) -> None:
         """Leaves the engine to the background thread. A greenlet that held the token could not renew any lease while
@@ -234,9 +247,6 @@ class Locker:
         if self.ended:
             raise Closed("the grid is closed")
         ticket.locker, ticket.deadline = self, time.monotonic() + timeout
-        outer = self.entered.get(ticket.place or ticket.address)
-        if ticket.wait and outer and outer.is_held and outer.lock and (lock := outer.lock()):
-            lock._check_deadlock(ticket)
         if ticket.place:
             ticket.lookup_timeout = self.options.lookup_timeout(max(timeout, 0.0))
         self.actions.append(lambda: self._start_acquire(ticket))
@@ -457,8 +467,7 @@ class Locker:
             if was_first and ticket.state == PENDING and (ticket.wait or error) and time.monotonic() < ticket.deadline:
                 self._send_acquire(ticket)
                 return
-            place = names.shown_name(ticket.place) or f"at {ticket.address:#x}"
-            error = TimedOut(f"the lock {place} is held by others", node=node_state.conn.node)
+            error = TimedOut(f"{ticket.describe()} is held by others", node=node_state.conn.node)
         ticket.done(error)
         if (
             op.error is None and op.value.taken
@@ -509,9 +518,9 @@ class Locker:
         if ticket.lost is not None and lock is not None:
             try:
                 if ticket.spawn:
-                    ticket.spawn(lock._report_loss, ticket, ticket.lost)
+                    ticket.spawn(ticket.lost, lock)
                 else:
-                    lock._report_loss(ticket, ticket.lost)
+                    ticket.lost(lock)
             except Exception:  # pylint: disable=broad-except
                 logger().exception("a function that is told of lost locks failed")
 

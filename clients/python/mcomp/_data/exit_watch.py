@@ -3,7 +3,9 @@
 
 Python may call a signal handler before the first statement of a method, where no `try` can catch its exception. But the
 statement looks up __exit__ before it calls __enter__, and holds the only reference to the result until it ends. A weak
-reference to that has a callback written in C, which no handler interrupts."""
+reference to that has a callback written in C, which no handler interrupts.
+
+The application's frame is read only to recognize the statement, and is never kept or changed."""
 
 from __future__ import annotations
 
@@ -44,8 +46,13 @@ def _identify_line(frame: FrameType | None) -> object:
     return frame and (id(frame), frame.f_lineno)
 
 
-def is_with_expression(frame: FrameType) -> bool:
-    """Returns true if the result of the call that the frame is making goes straight to a `with` statement."""
+def is_with_expression() -> bool:
+    """Returns true if the application has called the caller's module from a `with` statement, which gets the result.
+    A signal handler can stop that before __enter__() runs, so discarding the lock object must then release the lock."""
+    frame = sys._getframe(1)
+    module = frame.f_globals
+    while frame.f_back and frame.f_globals is module:
+        frame = frame.f_back
     code = frame.f_code.co_code
     for at in range(frame.f_lasti + 2, len(code), 2):
         if (name := dis.opname[code[at]]) not in ("CACHE", "COPY", "EXTENDED_ARG"):
@@ -58,11 +65,15 @@ def watched(function: Method) -> Method:
     return cast(Method, _ExitMethod(function))
 
 
-def watch_exit(manager: Any, frame: FrameType | None, ticket: Ticket) -> None:
-    """Has the ticket released when the `with` statement ends that `frame` is entering. Does nothing if the frame has
-    called the manager's entry method itself."""
+def find_exit(manager: Any) -> object:
+    """Returns the exit method of the `with` statement that has called the caller, which must be the manager's entry
+    method. Returns None if the application has called that method itself."""
     reference, line = manager._exit_lookup or (None, None)
-    method = reference and reference()
-    if method is not None and line == _identify_line(frame):
+    return reference() if reference and line == _identify_line(sys._getframe(1).f_back) else None
+
+
+def watch_exit(method: object, ticket: Ticket) -> None:
+    """Has the ticket released when the `with` statement discards its exit method, if there is one."""
+    if method is not None:
         watch = ExitWatch(method, cast(Any, ticket.locker.exits.append))
         watch.ticket, ticket.exit_watch = ticket, watch

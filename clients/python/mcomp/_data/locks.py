@@ -58,7 +58,6 @@ class Ticket:
     claim: object = None  # the pending request that reclaims the lock after a reconnect
     was_sent = False  # true if a request may have reached the node
     is_released = False  # true once the application has released the lock, as opposed to losing it
-    was_lost = False  # true if the lock was already lost at that time
     spawn: Callable[..., None] | None = None  # under gevent, calls a function in the thread that requested the lock
     is_notified = False  # true once done() has been called with the acquired lock
     done: Callable[[Any], None]  # called with the ticket on success, or with the error
@@ -69,7 +68,7 @@ class Ticket:
     node_state: NodeLockState
     lock: weakref.ref[Lock] | None = None  # the application's handle
     retained_lock: Lock | None = None  # the same handle, while discarding it must not release the lock
-    exit_watch: Callable[[], object] | None = None  # returns None once the lock's only `with` statement has ended
+    exit_watch: Callable[[], object] | None = None  # returns None once the lock's `with` statement has ended
 
     def __init__(
         self,
@@ -95,6 +94,10 @@ class Ticket:
         """See Lock.is_held."""
         return self.state == HELD and not self.is_released and now() < self.node_state.end and not self.has_exited()
 
+    def describe(self) -> str:
+        """Returns the lock's name or address, for messages."""
+        return f"the lock {names.shown_name(self.place) or f'at {self.address:#x}'}"
+
     def has_exited(self) -> bool:
         """Returns true if the lock's `with` statement has ended, but the Locker has not noticed yet."""
         watch = self.exit_watch
@@ -102,9 +105,7 @@ class Ticket:
 
     def mark_released(self) -> None:
         """Records that the application has released the lock."""
-        if not self.is_released:
-            self.was_lost, self.is_released = not (self.state == HELD and now() < self.node_state.end), True
-        self.retained_lock = None
+        self.is_released, self.retained_lock = True, None
 
     def is_declined(self, error: BaseException | None) -> bool:
         """Returns true if the error means that the node does not resolve the name, so that the client must."""
