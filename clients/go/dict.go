@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
-	"strings"
 	"time"
 )
 
@@ -236,30 +235,16 @@ func (d *Dict) Len(ctx context.Context) (uint64, error) {
 	return found.GetDict().GetEntries(), err
 }
 
-// Clear removes all existing keys, with one atomic request to each part of the dictionary. Keys that other clients add concurrently may remain. On servers of
-// version 0.3, it removes the keys one by one.
+// Clear removes all existing keys, with one atomic request to each part of the dictionary. Keys that other clients add concurrently may remain.
 func (d *Dict) Clear(ctx context.Context) error {
 	defer d.grid.near.invalidateRegion(d.region)
 	for at := (partSelector{}); ; { // walking the hash ranges in order also covers parts that split meanwhile
 		_, region, err := d.stepInRegion(ctx, "dict_clear", at, &pbStep{Step: &pbStep_DictClear{DictClear: new(pbDictClear)}}, nil)
-		if errors.Is(err, Unimplemented) {
-			return d.deleteEachKey(ctx)
-		}
 		if err != nil || region.hashes.last == allHashes.last {
 			return err
 		}
 		at.hash = region.hashes.last + 1
 	}
-}
-
-func (d *Dict) deleteEachKey(ctx context.Context) (err error) {
-	d.scan(ctx, "", true, func(e DictEntry, problem error) bool {
-		if err = problem; err == nil {
-			_, err = d.Delete(ctx, e.Key)
-		}
-		return err == nil
-	})
-	return err
 }
 
 // A DictEntry is an entry returned by Entry, All or Scan.
@@ -331,7 +316,7 @@ func (d *Dict) scan(ctx context.Context, prefix string, onlyKeys bool, yield fun
 			if scanned != r.hashRange && !r.contains(crc32.ChecksumIEEE(e.Key)) { // a restore has undone a split
 				continue
 			}
-			if key := string(e.Key); strings.HasPrefix(key, prefix) && !yield(newDictEntry(key, e), nil) { // servers of version 0.3 ignore the prefix
+			if !yield(newDictEntry(string(e.Key), e), nil) {
 				return
 			}
 		}

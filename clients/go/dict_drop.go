@@ -14,16 +14,7 @@ const anyLimiter uint64 = 1 << 63
 // of a plain dictionary.
 func (d *Dict) Drop(ctx context.Context) error {
 	if d.dict.GetCache() {
-		err := d.dropChecked(ctx)
-		if err == nil {
-			return nil
-		}
-		if errors.Is(err, errNoRegionService) {
-			_, err = d.open(ctx, false) // servers before 0.7 check the kind only here
-		}
-		if err != nil {
-			return err
-		}
+		return d.dropChecked(ctx)
 	}
 	return d.structure.Drop(ctx)
 }
@@ -31,7 +22,7 @@ func (d *Dict) Drop(ctx context.Context) error {
 // Drop deletes the limiter, if it exists, and frees its memory. Using it again creates an empty one. Other entries of the dictionary with its name stay.
 func (l *Limiter) Drop(ctx context.Context) error {
 	err := l.dropChecked(ctx)
-	if !errors.Is(err, FailedPrecondition) && !errors.Is(err, errNoRegionService) {
+	if !errors.Is(err, FailedPrecondition) {
 		return err
 	}
 	err = nil
@@ -55,8 +46,7 @@ func (l *Limiter) Reset(ctx context.Context, key string) error {
 	return err
 }
 
-// dropChecked drops a cache or limiter, if it exists. It returns FailedPrecondition if the dictionary holds other data, and errNoRegionService if the server is
-// too old to check that.
+// dropChecked drops a cache or limiter, if it exists. It returns FailedPrecondition if the dictionary holds other data.
 func (e *dictBase) dropChecked(ctx context.Context) error {
 	if e.invalid != nil {
 		return e.invalid.of("drop region", nil, nil)
@@ -74,30 +64,16 @@ func (e *dictBase) dropChecked(ctx context.Context) error {
 	if e.dict.GetCache() {
 		drop = &pbDropRegion{Cache: found.key()}
 	}
-	if err = e.grid.requestDrop(ctx, d, found, drop); errors.Is(err, InvalidArgument) {
-		return errNoRegionService
-	}
-	return err
+	return e.grid.requestDrop(ctx, d, found, drop)
 }
 
 // remove deletes the key if it is a limiter's.
 func (l *Limiter) remove(ctx context.Context, key string) (holdsData bool, err error) {
-	retry := l.grid.newRetrier("dict_remove")
-	defer retry.close()
-	for version := anyLimiter; ; {
-		step := &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(key), IfVersion: version}}}
-		if _, err = l.conditionalStep(ctx, "dict_remove", key, step, true); !errors.Is(err, ErrVersionMismatch) {
-			return false, err
-		}
-		if ctx, err = retry.next(ctx, 0, "others kept changing the key"); err != nil {
-			return false, err
-		}
-		entry, err := (&Dict{l.dictBase}).read(ctx, key)
-		if err != nil || !isLimit(entry.GetValue()) {
-			return entry != nil, err
-		}
-		version = entry.Version // servers before 0.7 need the exact one
+	step := &pbStep{Step: &pbStep_DictRemove{DictRemove: &pbDictRemove{Key: []byte(key), IfVersion: anyLimiter}}}
+	if _, err = l.conditionalStep(ctx, "dict_remove", key, step, true); errors.Is(err, ErrVersionMismatch) {
+		return true, nil
 	}
+	return false, err
 }
 
 func isLimit(value *pbValue) bool {

@@ -126,7 +126,7 @@ func TestShardedDictIsReopened(t *testing.T) {
 
 // A region left over from an earlier dictionary is not mistaken for a part of this one.
 func TestPartOfAnotherDict(t *testing.T) {
-	_, g := serve(t, 2, "8MiB")
+	s, g := serve(t, 2, "8MiB")
 	ctx := patient(t)
 	check(t, g.Dict("one", DictNodes(2)).Put(ctx, "x", 1))
 	for {
@@ -137,12 +137,15 @@ func TestPartOfAnotherDict(t *testing.T) {
 			t.Fatal(fail)
 		}
 		first.state = regionDropped // drop only the first part, which no real client does
-		done, err := g.storeEntries(ctx, d, first)
-		check(t, err)
-		if done {
+		unchanged := Compare(d.headerAddress(), d.encodeHeader())
+		d.generation++
+		err = g.Transact(ctx, unchanged, Write(d.headerAddress(), d.encodeHeader()), Write(d.entryAddress(first.slot), first.encode()))
+		if failedCompares(err) == nil {
+			check(t, err)
 			break
 		}
 	}
+	g = open(t, s.Config) // without the cached parts
 	err := g.Dict("one", DictNodes(2)).Put(ctx, "x", 1)
 	if !errors.Is(err, FailedPrecondition) || !strings.Contains(err.Error(), "dict-1/one is left from an earlier dictionary") {
 		t.Error(err)
@@ -231,22 +234,6 @@ func TestShardedDictAddIsExactlyOnce(t *testing.T) {
 	}
 }
 
-func TestServerOfAnEarlierRelease(t *testing.T) {
-	_, g := serveWith(t, `{"segment_size": "8MiB", "tls": false, "unknown": ["open_part"]}`)
-	ctx := patient(t)
-	_, put := g.Jobs("x", nil).Put(ctx, 1)
-	_, appended := g.Log("x").Append(ctx, 1)
-	for _, err := range []error{g.Dict("x").Put(ctx, "a", 1), put, appended} {
-		if !errors.Is(err, Unimplemented) || !strings.Contains(err.Error(), "node 0") || !strings.Contains(err.Error(), "earlier release") ||
-			!strings.Contains(err.Error(), "upgrade it") {
-			t.Error(err)
-		}
-	}
-	if left := regionNodes(t, g, "/x"); len(left) > 0 {
-		t.Errorf("left behind: %v", left)
-	}
-}
-
 // A part may grow between the directory lookup and the open request. It must not be mistaken for a part of another dictionary.
 func TestDictIsOpenedWhileItGrows(t *testing.T) {
 	s, g := serve(t, 2, "32MiB")
@@ -297,8 +284,10 @@ func TestDictIsNotCreatedInAnotherRegion(t *testing.T) {
 	if instead == nil || instead.Address != first.Address {
 		t.Fatal(first, instead)
 	}
-	if used, err := g.findUsed(ctx, instead.Address, instead.end()); used != instead.end() || err != nil {
-		t.Errorf("the byte at %#x of another region was written to (%v)", used, err)
+	data := make([]byte, instead.Length)
+	check(t, instead.Read(ctx, 0, data))
+	if strings.Trim(string(data), "\x00") != "" {
+		t.Error("another region was written to")
 	}
 }
 

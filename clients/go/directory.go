@@ -20,17 +20,12 @@ const (
 	dirPage       = 4096
 	dirHeader     = 40
 	dirEntry      = 256
-	dirID         = 12 // length of an entry's id and state fields
 	dirSlotsMax   = 1008
 	dirMagic      = "mcompdir"
 	dirVersion    = 1
 	dimensionsMax = 8
 
-	dirSlotsReserved  = 16  // slots at the end of a full-size directory that only the servers' migrations use
 	extendedAddressAt = 208 // offset of the address in an extended entry
-
-	placeholderName  = "mcomp/placeholder" // the region that extended entries point to in the fields that older clients read
-	placeholderBytes = 64
 
 	regionFree    = 0
 	regionInUse   = 1
@@ -104,7 +99,7 @@ type regionEntry struct {
 	RegionInfo
 	slot, state uint32
 	hashes      hashRange // set for a part of a split dictionary
-	protected   bool      // older clients may not change the entry
+	protected   bool      // the hash range is valid, and the entry may be extended
 	extended    bool      // the region is on added nodes
 	suspect     bool      // a recovery could not verify whose data the region holds, so it grants no rights by name
 	placeholder uint64    // if extended, the address of the placeholder
@@ -120,14 +115,10 @@ func (e *regionEntry) layout() entryLayout {
 	return entryLayout{16, 24, 48, 72}
 }
 
-func (e *regionEntry) isPlaceholder() bool { return e.protected && e.Name == placeholderName }
-
 type directory struct {
 	size, segment      uint64
-	addedBytes         uint64 // size of the added nodes on which regions may be placed
 	slots, used        uint32
 	generation, nextID uint64
-	header             []byte        // raw header as read from the grid
 	entries            []regionEntry // entries that are not free, sorted by address
 	isCached           bool          // the entries come from the name table of another node than the directory's
 }
@@ -214,24 +205,6 @@ func (d *directory) start() uint64 {
 	return (d.headerAddress() - uint64(d.slots)*dirEntry) / dirPage * dirPage
 }
 
-// limitAt returns the address up to which a region that starts at address may extend. The end of the last added node stays free, because the directory moves
-// there when the data is restored into a grid that starts with all these nodes.
-func (d *directory) limitAt(address uint64) uint64 {
-	if address < d.size {
-		return d.start()
-	}
-	if d.addedBytes == 0 {
-		return d.size
-	}
-	return d.size + d.addedBytes - dirPage - uint64(initialSlots(d.segment))*dirEntry
-}
-
-// fits reports whether a region may have this range.
-func (d *directory) fits(address, length uint64) bool {
-	limit := d.limitAt(address)
-	return address < limit && length <= limit-address
-}
-
 func (d *directory) entryAddress(place uint32) uint64 {
 	return d.headerAddress() - (uint64(place)+1)*dirEntry
 }
@@ -290,7 +263,7 @@ func decodeDirectory(size, segment uint64, header []byte) (*directory, *Error) {
 		return nil, failf(FailedPrecondition, "the grid's region directory has format %d, and this package knows only format %d: update it", version, dirVersion)
 	}
 	d := &directory{size: size, segment: segment, slots: le.Uint32(header[12:]), generation: le.Uint64(header[16:]), nextID: le.Uint64(header[24:]),
-		used: le.Uint32(header[32:]), header: header}
+		used: le.Uint32(header[32:])}
 	if d.slots == 0 || d.used > d.slots || d.nextID == 0 || uint64(d.slots)*dirEntry+dirPage > segment {
 		return nil, failf(DataLoss, "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid")
 	}
@@ -345,7 +318,7 @@ func (d *directory) decodeEntry(data []byte) (e regionEntry, valid bool) {
 	if e.protected {
 		e.hashes = hashRange{le.Uint32(data[248:]), le.Uint32(data[252:])}
 	}
-	placed := e.Address < d.size && d.fits(e.Address, e.Length)
+	placed := e.Address < d.start() && e.Length <= d.start()-e.Address
 	if e.extended {
 		e.placeholder = le.Uint64(data[16:])
 		placed = e.protected && e.placeholder < d.start() && e.Address >= d.size && e.end() > e.Address && (e.end()-1)/d.segment < nodesMax
@@ -384,7 +357,7 @@ func (e *regionEntry) encode() []byte {
 	if e.suspect {
 		flags |= flagSuspect
 	}
-	if e.extended { // to older clients, the region is one byte of the placeholder
+	if e.extended { // the usual fields describe one byte of the placeholder
 		flags |= flagExtended
 		le.PutUint64(out[16:], e.placeholder)
 		le.PutUint64(out[24:], 1)
@@ -471,111 +444,4 @@ func editDistance(a, b string) int {
 		}
 	}
 	return rows[len(a)][len(b)]
-}
-
-// freeSlot returns the first unused entry slot.
-func (d *directory) freeSlot() (place uint32, found bool) {
-	taken := map[uint32]bool{}
-	for _, e := range d.entries {
-		taken[e.slot] = true
-	}
-	usable := d.slots
-	if usable >= dirSlotsMax {
-		usable -= dirSlotsReserved
-	}
-	for ; place < usable; place++ {
-		if !taken[place] {
-			return place, true
-		}
-	}
-	return 0, false
-}
-
-// firstOverlap returns the first entry that overlaps [from, to), or nil.
-func (d *directory) firstOverlap(from, to uint64) *regionEntry {
-	for i := range d.entries {
-		if d.entries[i].Address < to && d.entries[i].end() > from {
-			return &d.entries[i]
-		}
-	}
-	return nil
-}
-
-// freeBytes returns the number of bytes on a node that are available to regions and belong to none.
-func (d *directory) freeBytes(node int) uint64 {
-	begin := uint64(node) * d.segment
-	end := begin + d.segment
-	if limit := d.limitAt(begin); end > limit {
-		end = limit
-	}
-	left := int64(end) - int64(begin)
-	for i := range d.entries {
-		from, to := d.entries[i].Address, d.entries[i].end()
-		if from < begin {
-			from = begin
-		}
-		if to > end {
-			to = end
-		}
-		if to > from {
-			left -= int64(to - from)
-		}
-	}
-	if left < 0 {
-		return 0
-	}
-	return uint64(left)
-}
-
-// chooseAddress picks the address of a new region on the given node. If node is -1, it prefers the initial nodes, and among those or the added ones any single
-// node. used lists unnamed ranges that are in use.
-func (d *directory) chooseAddress(length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
-	if at, found := d.chooseFrom(0, length, alignment, node, used); found {
-		return at, true
-	}
-	return d.chooseFrom(d.size, length, alignment, node, used)
-}
-
-// chooseFrom is chooseAddress for the initial or the added nodes, which start at the address begin.
-func (d *directory) chooseFrom(begin, length, alignment uint64, node int, used [][2]uint64) (uint64, bool) {
-	end := d.limitAt(begin)
-	for first := begin; first < end; first += d.segment {
-		border := first + d.segment
-		if border > end {
-			border = end
-		}
-		if node >= 0 && uint64(node) != first/d.segment {
-			continue
-		}
-		if at, found := d.firstFit(length, alignment, first, border, used); found {
-			return at, true
-		}
-	}
-	if node >= 0 {
-		return 0, false
-	}
-	return d.firstFit(length, alignment, begin, end, used)
-}
-
-func (d *directory) firstFit(length, alignment, from, to uint64, used [][2]uint64) (uint64, bool) {
-	for at := from; ; {
-		aligned := (at + alignment - 1) &^ (alignment - 1)
-		if aligned < at || aligned > to || to-aligned < length {
-			return 0, false
-		}
-		at = aligned
-		for _, e := range d.entries {
-			if e.Address < aligned+length && e.end() > at {
-				at = e.end()
-			}
-		}
-		for _, span := range used {
-			if span[0] < aligned+length && span[1] > at {
-				at = span[1]
-			}
-		}
-		if at == aligned {
-			return at, true
-		}
-	}
 }

@@ -13,7 +13,7 @@ import (
 // Epochs keep a stale Region from accessing bytes that now belong to another region. Each request carries the epoch that its node had when the region was last
 // seen in the directory. The section Epochs of docs/internals/regions.md gives the rules and explains why they suffice.
 
-const noEpoch = 1 // marks an older server that does not check epochs; 0 means unknown
+const noEpoch = 1 // marks a served snapshot, which has no epochs; 0 means unknown
 
 // epochs holds the region epoch of each node.
 type epochs []atomic.Uint64
@@ -55,25 +55,6 @@ func appendEpoch(b []byte, epoch uint64) []byte {
 		return b
 	}
 	return protowire.AppendFixed64(protowire.AppendTag(b, 3, protowire.Fixed64Type), epoch)
-}
-
-// advanceEpochs starts a new epoch on each node of a range whose ownership changes. Call it before checking that the range is zero and assigning it to a
-// region, and after a region has lost it. Once it returns nil, no write for a dropped region can reach the range.
-func (g *Grid) advanceEpochs(ctx context.Context, from, to uint64) error {
-	ctx, cancel := g.withTimeout(ctx)
-	defer cancel()
-	for n := from / g.config.SegmentSize; from < to && n <= (to-1)/g.config.SegmentSize; n++ {
-		span := &pbNewRegionEpoch{Address: from, Length: to - from}
-		response, fail := g.node(int(n)).ask(ctx, &pbRequest{Op: &pbRequest_NewRegionEpoch{NewRegionEpoch: span}},
-			func(r *pbResponse) bool { return r.GetNewRegionEpoch() != nil })
-		if fail != nil && fail.Status != Unimplemented {
-			return fail.of("region", nil, nil)
-		}
-		if fail == nil {
-			g.epochs.record(int(n), response.GetNewRegionEpoch().RegionEpoch)
-		}
-	}
-	return nil
 }
 
 // nodeSpan returns the first and last node that a range spans.

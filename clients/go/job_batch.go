@@ -65,12 +65,11 @@ func (q *Queue) encodeValues(values any) ([]*pbValue, *Error) {
 	return encoded, nil
 }
 
-// countJobBatch returns how many of the values go into one transaction. Servers of 0.5 would number long jobs before short ones.
+// countJobBatch returns how many of the values go into one transaction.
 func countJobBatch(values []*pbValue) int {
 	count, total := 1, valueBytes(values[0])
-	for isLong := total > batchValueMax; count < len(values) && count < transactionStepsMax; count++ {
-		bytes := valueBytes(values[count])
-		if total += bytes; total > jobBatchBytes || (bytes > batchValueMax) != isLong {
+	for ; count < len(values) && count < transactionStepsMax; count++ {
+		if total += valueBytes(values[count]); total > jobBatchBytes {
 			break
 		}
 	}
@@ -81,7 +80,7 @@ func countJobBatch(values []*pbValue) int {
 func (q *Queue) Clear(ctx context.Context) error {
 	for cursor := uint64(0); ; {
 		result, err := q.step(ctx, "job_clear", partSelector{}, &pbStep{Step: &pbStep_JobClear{JobClear: &pbJobClear{Cursor: cursor}}}, nil)
-		if fail, is := err.(*Error); is && fail.Status != Unimplemented && fail.Status != PermissionDenied {
+		if fail, is := err.(*Error); is && fail.Status != PermissionDenied {
 			whole := *fail
 			whole.changed = true // even a step that fails may have removed jobs
 			return &whole

@@ -76,7 +76,7 @@ func (q *Queue) Failed(ctx context.Context) (failed []*Job, err error) {
 }
 
 // FailedPage returns up to limit failed jobs, or 100 if limit is 0. Start with a cursor of 0, and pass `next` to get the following page, until it is 0. Each
-// page is sorted by job number, but the pages are in no order. Servers of version 0.3 may exceed the limit.
+// page is sorted by job number, but the pages are in no order.
 func (q *Queue) FailedPage(ctx context.Context, limit int, cursor uint64) (failed []*Job, next uint64, err error) {
 	if limit < 0 {
 		return nil, 0, failf(InvalidArgument, "a page cannot have %d jobs", limit).of("job_scan", nil, nil)
@@ -100,9 +100,7 @@ func (q *Queue) FailedPage(ctx context.Context, limit int, cursor uint64) (faile
 			return nil, 0, err
 		}
 		for _, one := range response.GetJobScan().Jobs {
-			if one.Phase == pbJobPhase_JOB_PHASE_FAILED { // servers of version 0.3 send all jobs
-				failed = append(failed, q.newListedJob(one))
-			}
+			failed = append(failed, q.newListedJob(one))
 		}
 		cursor = response.GetJobScan().Next
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Jobs with keys, periodic jobs, lookups and cancellation. Servers of version 0.3 return Unimplemented.
+// Jobs with keys, periodic jobs, lookups and cancellation.
 
 const jobKeyMax = 256
 

@@ -109,7 +109,6 @@ func (n *node) mayQueryGrid() bool {
 func (n *node) recordSuccess(hello *pbHelloResult) {
 	l, a := &n.grid.locator, n.addresses
 	n.grid.epochs.record(n.number, hello.RegionEpoch)
-	n.migrates.Store(hello.Migration >= pbMigrationMode_MIGRATION_MODE_COMPATIBLE)
 	n.grid.recordGrowth(int(hello.NodeCount), nil)
 	l.firstHash.CompareAndSwap(0, hello.AddressesHash)
 	if n.number >= 0 && hello.AddressesHash != 0 && n.pair() == nil && hello.Address == n.address() {

@@ -13,7 +13,7 @@ import (
 const fallbackDelay = 250 * time.Millisecond // other nodes are asked after this long, and again at this interval
 
 // sendLookUp sends a request to the preferred node, and to the others if that is slow. It returns the first node that succeeds, and its result, which is nil if
-// the preferred node does not support the request. The errors of other nodes are ignored.
+// the preferred node cannot give one: it serves a snapshot, or the result exceeds max_message. The errors of other nodes are ignored.
 func (g *Grid) sendLookUp(ctx context.Context, message *pbLookUp, preferred int, others []int) (int, *pbLookUpResult, error) {
 	type answer struct {
 		node     int
@@ -76,8 +76,8 @@ func (g *Grid) decodeListed(slots uint32, listed []*pbListedRegion) *directory {
 	return d
 }
 
-// search returns at least the entries of a region and of its other parts, or all entries if the name is empty or invalid. That is not enough for changing the
-// directory. While its node does not respond, the fallback nodes may answer. The error is NotFound if there is no directory.
+// search returns at least the entries of a region and of its other parts, or all entries if the name is empty or invalid. While the directory's node
+// does not respond, the fallback nodes may answer. The error is NotFound if there is no directory.
 func (g *Grid) search(ctx context.Context, name string, fallback ...int) (_ *directory, err error) {
 	if !isRegionName(name) {
 		name = ""

@@ -43,7 +43,7 @@ var recentNames struct {
 	full map[string]string
 }
 
-// escapeColons replaces each colon with ".-", because older clients would reject the whole directory.
+// escapeColons replaces each colon with ".-", because a stored name has no colons.
 func escapeColons(name string) string { return strings.ReplaceAll(name, ":", ".-") }
 
 // isPlainName reports whether the directory holds this name without encoding it.

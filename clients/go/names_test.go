@@ -96,22 +96,16 @@ func TestRightsByName(t *testing.T) {
 		expectOK(t, errorOf(g.GrowRegion(ctx, "shop:twice", 128)))
 		expectOK(t, g.DropRegion(ctx, "shop:twice"))
 	})
-	t.Run("the client takes over from an older server", func(t *testing.T) {
-		refused := map[string]bool{}
+	t.Run("a server that lacks a request must be upgraded", func(t *testing.T) {
 		admin.AddHook(Hook{Call: func(ctx context.Context, call Call, next func(context.Context) error) error {
-			if strings.HasSuffix(call.Op, "_region") || call.Op == "check_name" {
-				refused[call.Op] = true
+			if strings.HasSuffix(call.Op, "_region") {
 				return failf(Unimplemented, "unknown operation")
 			}
 			return next(ctx)
 		}})
-		expectOK(t, admin.Dict("old:d").Put(ctx, "k", 1))
-		expectOK(t, errorOf(admin.CreateRegion(ctx, NewRegion{Name: "old:r", Length: 64, Alignment: 4 << 20})))
-		expectOK(t, errorOf(admin.GrowRegion(ctx, "old.-r", 128)))
-		expectOK(t, admin.DropRegion(ctx, "old.-r"))
-		expectError(t, errorOf(admin.Region(ctx, "old:r")), NotFound, "no region")
-		if len(refused) != 4 {
-			t.Error(refused)
+		for _, err := range []error{admin.Dict("new").Put(ctx, "k", 1), errorOf(admin.CreateRegion(ctx, NewRegion{Name: "new", Length: 64})),
+			errorOf(admin.GrowRegion(ctx, "payroll", 128)), admin.DropRegion(ctx, "payroll")} {
+			expectError(t, err, Unimplemented, "upgrade the servers first")
 		}
 	})
 }

@@ -37,8 +37,6 @@ type node struct {
 	number    int // -1: not known yet
 	addresses *nodeAddresses
 
-	migrates atomic.Bool // its server migrates structures that run out of space, as of the last Hello
-
 	mu       sync.Mutex
 	attempt  *attempt      // the latest; nil before the first
 	failures int           // consecutive failed attempts

@@ -12,10 +12,7 @@ import (
 	"time"
 )
 
-// The node that stores the region directory changes it for the client. The functions in this file return errNoRegionService if that node is of an earlier
-// release, and the client must change the directory itself.
-
-var errNoRegionService = errors.New("the server does not create regions")
+// The node that stores the region directory changes it for the client.
 
 const (
 	createAttempts  = 3       // limits how often a client tries to create a name that is taken, but that it then cannot find
@@ -26,14 +23,11 @@ const (
 // call as `call`, and errors name `op`.
 func (g *Grid) askDirectoryNode(ctx context.Context, op, call string, request *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
 	response, err := g.askNode(ctx, call, len(g.nodes)-1, request, accept)
-	if errors.Is(err, Unimplemented) {
-		return nil, errNoRegionService
-	}
 	var fail *Error
 	if errors.As(err, &fail) {
 		fail.Op = op
 	}
-	return response, err
+	return response, withUpgradeAdvice(err)
 }
 
 // requestChange is askDirectoryNode for a request that changes the directory, and for which the node checks or zeroes `bytes` of memory. If the request is
@@ -98,7 +92,7 @@ func (g *Grid) requestRegion(ctx context.Context, spec *NewRegion, e *regionEntr
 				return nil, err
 			}
 			if there != nil {
-				return g.openExisting(there, spec, e)
+				return g.openExisting(there, e)
 			}
 		}
 		region, _, err := g.sendCreate(ctx, create)
@@ -108,16 +102,15 @@ func (g *Grid) requestRegion(ctx context.Context, spec *NewRegion, e *regionEntr
 	}
 }
 
-// requestPart is like structure.create, but the directory's node chooses the node and the default length.
-func (s *structure) requestPart(ctx context.Context, name string, first *regionEntry) (region *Region, expected uint64, err error) {
-	if fail := checkRegionName(name); fail != nil {
+// create creates the region of a part, or opens it if another client created it first. It also returns the value for OpenPart.expected_bytes. It returns
+// errMoved if the first part, which is nil for number 0, has changed.
+func (s *structure) create(ctx context.Context, number int, first *regionEntry) (region *Region, expected uint64, err error) {
+	name := partName(s.region, number)
+	if fail := firstError(s.checkNew(), checkRegionName(name)); fail != nil {
 		return nil, 0, fail.of("create region", nil, nil)
 	}
 	create := &pbCreateRegion{Name: storedName(name), CreatedNs: uint64(uniqueCreationTime().UnixNano()), Structure: true, MayStartSmall: s.mayStartSmall()}
-	create.ForWrite = !isRead(ctx)
-	if s.size > 0 {
-		create.Length = s.lengthOfPart(0)
-	}
+	create.Length, create.ForWrite = s.lengthOfPart(), !isRead(ctx)
 	if first != nil {
 		create.FirstPart = first.key()
 	} else {
@@ -194,8 +187,5 @@ func (g *Grid) checkName(ctx context.Context, op, name string) error {
 	}
 	_, err := g.askDirectoryNode(ctx, op, "check_name", &pbRequest{Op: &pbRequest_CheckName{CheckName: &pbCheckName{Name: storedName(name)}}},
 		func(r *pbResponse) bool { return r.GetCheckName() != nil })
-	if errors.Is(err, errNoRegionService) {
-		return nil
-	}
 	return err
 }

@@ -141,141 +141,18 @@ func (g *Grid) createWithAnyName(ctx context.Context, spec NewRegion) (*Region, 
 	if spec.OnNode && spec.Node >= g.TotalNodes() {
 		return nil, failf(InvalidArgument, "there is no node %d: the grid has %d", spec.Node, g.TotalNodes()).of("create region", nil, nil)
 	}
-	if region, err := g.requestRegion(ctx, &spec, e); !errors.Is(err, errNoRegionService) {
-		return region, err
-	}
-	return g.createRegion(ctx, &spec, e, nil)
+	return g.requestRegion(ctx, &spec, e)
 }
 
-// openExisting returns the region that has the name of the new entry e, if spec allows that.
-func (g *Grid) openExisting(there *regionEntry, spec *NewRegion, e *regionEntry) (*Region, error) {
-	isOurs := there.Created.Equal(e.Created) // a server created it for us, and an older one took over before it responded
-	if (spec.OrOpen || isOurs) && there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
+// openExisting returns the region that has the name of the new entry e, if its length, type and shape match.
+func (g *Grid) openExisting(there, e *regionEntry) (*Region, error) {
+	if there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
 		return g.regionOf(there), nil
 	}
 	return nil, failf(AlreadyExists, "region %s exists already, with %d bytes", e.Name, there.Length).of("create region", nil, nil)
 }
 
-// createRegion creates a region by changing the directory. For a later part of a dictionary, first is the first part, and errMoved is returned if that has
-// changed.
-func (g *Grid) createRegion(ctx context.Context, spec *NewRegion, e, first *regionEntry) (*Region, error) {
-	var used [][2]uint64
-	for {
-		d, err := g.ensureDirectory(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if first != nil && !d.has(first) {
-			return nil, errMoved
-		}
-		if there := d.lookUp(e.Name); there != nil {
-			return g.openExisting(there, spec, e)
-		}
-		if done, err := g.tryCreate(ctx, d, spec, e, &used); err != nil || done {
-			return g.regionOf(e), err
-		}
-	}
-}
-
-// tryCreate makes one attempt to create the region, based on directory d.
-func (g *Grid) tryCreate(ctx context.Context, d *directory, spec *NewRegion, e *regionEntry, used *[][2]uint64) (done bool, err error) {
-	place, found := d.freeSlot()
-	e.slot = place
-	if spec.InPlace {
-		other := d.firstOverlap(e.Address, e.end())
-		if !d.fits(e.Address, e.Length) {
-			return false, failf(OutOfRange, "a region may extend up to %#x: the bytes after that are for the region directory, or beyond the end of the grid",
-				d.limitAt(e.Address)).of("create region", nil, nil)
-		}
-		if other != nil && other.state == regionInUse {
-			return false, failf(AlreadyExists, "region %s has bytes of this range", other.Name).of("create region", nil, nil)
-		}
-		found = found && other == nil
-	} else if found {
-		node := -1
-		if spec.OnNode {
-			node = spec.Node
-		}
-		e.Address, found = d.chooseAddress(e.Length, e.Alignment, node, *used)
-	}
-	if !found {
-		return false, g.findMoreSpace(ctx, d, e, len(*used) > 0)
-	}
-	if ready, err := g.prepareEntry(ctx, d, e); !ready {
-		return false, err
-	}
-	if err = g.advanceEpochs(ctx, e.Address, e.end()); err != nil {
-		return false, err
-	}
-	if !spec.InPlace {
-		at, err := g.findUsed(ctx, e.Address, e.end())
-		if err != nil {
-			return false, err
-		}
-		if at < e.end() { // the range has unnamed data
-			to, err := g.findUnused(ctx, at+1, d.limitAt(at), e.Length)
-			*used = append(*used, [2]uint64{at / dirPage * dirPage, to})
-			return false, err
-		}
-	}
-	e.ID = d.nextID
-	return g.storeEntries(ctx, d, e)
-}
-
-// findMoreSpace is called when directory d has no slot or no space for a new region. It completes pending drops, or looks for added nodes, and returns nil if
-// another attempt may succeed.
-func (g *Grid) findMoreSpace(ctx context.Context, d *directory, e *regionEntry, sawUnnamedData bool) error {
-	if d.hasDropped() {
-		return g.clearDropped(ctx, d, 0)
-	}
-	if _, hasSlot := d.freeSlot(); !hasSlot {
-		fail := failf(ResourceExhausted, "the region directory is full: drop one that is not needed, or keep several things in one region")
-		return fail.of("create region", nil, nil)
-	}
-	if e.isPlaceholder() {
-		fail := failf(ResourceExhausted, "added nodes cannot be used until node %d has %d free bytes for the region %s: save one of that node's regions or "+
-			"dictionaries to a file, drop it, create it again on an added node, and load the file", len(g.nodes)-1, e.Length, e.Name)
-		return fail.of("create region", nil, nil)
-	}
-	if !e.OneNode {
-		if err := g.RefreshNodes(ctx); err != nil || g.TotalSize() > d.size+d.addedBytes {
-			return err
-		}
-	}
-	hint := ""
-	if sawUnnamedData {
-		hint = " (bytes that are not zero count as in use, also where they have no name)"
-	}
-	fail := failf(ResourceExhausted, "there are no %d bytes in a row that are free%s: drop a region that is not needed, or add a node", e.Length, hint)
-	return fail.of("create region", nil, nil)
-}
-
-// prepareEntry makes a new entry extended if its address is on an added node. If that needs a placeholder and directory d has none, it creates one and returns
-// false.
-func (g *Grid) prepareEntry(ctx context.Context, d *directory, e *regionEntry) (ready bool, err error) {
-	if e.Address < d.size {
-		e.protected, e.extended = e.protected && !e.extended, false // an earlier attempt may have chosen an added node
-		return true, nil
-	}
-	switch placeholder := d.lookUp(placeholderName); {
-	case placeholder == nil:
-		spec := &NewRegion{Name: placeholderName, Length: placeholderBytes, OnNode: true, Node: len(g.nodes) - 1}
-		placeholder, _ = g.newEntry(spec)
-		placeholder.protected = true
-		if _, err = g.createRegion(ctx, spec, placeholder, nil); errors.Is(err, AlreadyExists) {
-			err = nil
-		}
-		return false, err
-	case !placeholder.protected:
-		fail := failf(FailedPrecondition, "regions on added nodes need the name %s, and a program has taken it: drop that region", placeholderName)
-		return false, fail.of("create region", nil, nil)
-	default:
-		e.protected, e.extended, e.placeholder = true, true, placeholder.Address
-		return true, nil
-	}
-}
-
-// newEntry validates a region's specification and builds its directory entry.
+// newEntry validates a region's specification and returns it as a directory entry.
 func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
 	e := &regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: shownName(spec.Name), Address: spec.At, Length: spec.Length, Type: spec.Type,
 		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: uniqueCreationTime(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
@@ -293,17 +170,7 @@ func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
 	if e.Length == 0 {
 		return nil, failf(InvalidArgument, "a region needs a length, or type and shape of an array")
 	}
-	if e.Alignment == 0 {
-		switch {
-		case e.InPlace:
-			e.Alignment = 1
-		case e.Length >= dirPage:
-			e.Alignment = dirPage
-		default:
-			e.Alignment = 64
-		}
-	}
-	if e.Alignment&(e.Alignment-1) != 0 || e.Address%e.Alignment != 0 {
+	if e.Alignment != 0 && (e.Alignment&(e.Alignment-1) != 0 || e.Address%e.Alignment != 0) {
 		return nil, failf(InvalidArgument, "the alignment of %d is not a power of 2, or the address %#x no multiple of it", e.Alignment, e.Address)
 	}
 	k := g.config.SegmentSize
@@ -323,11 +190,10 @@ func (g *Grid) GrowRegion(ctx context.Context, name string, length uint64) (*Reg
 // growInPlace extends a region without moving it.
 func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Region, error) {
 	for {
-		_, there, err := g.findEntry(ctx, "grow region", name)
+		_, e, err := g.findEntry(ctx, "grow region", name)
 		if err != nil {
 			return nil, err
 		}
-		e := *there
 		row := uint64(1)
 		if e.Type != "" {
 			row = 0
@@ -339,80 +205,12 @@ func (g *Grid) growInPlace(ctx context.Context, name string, length uint64) (*Re
 			return nil, failf(InvalidArgument, "region %s has %d bytes and cannot have %d: only more, in whole rows", name, e.Length, length).of("grow region", nil, nil)
 		}
 		if length == e.Length {
-			return g.regionOf(&e), nil
+			return g.regionOf(e), nil
 		}
-		if region, err := g.requestGrowth(ctx, &e, length); errors.Is(err, errMoved) {
-			continue
-		} else if !errors.Is(err, errNoRegionService) {
+		if region, err := g.requestGrowth(ctx, e, length); !errors.Is(err, errMoved) {
 			return region, err
 		}
-		d, err := g.directory(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if !d.has(&e) {
-			continue
-		}
-		limit, next, err := g.growthLimit(ctx, d, &e, length)
-		if err != nil {
-			return nil, err
-		}
-		fits := length <= limit-e.Address
-		if !fits && next != nil && next.state == regionDropped {
-			if err = g.clearDropped(ctx, d, next.ID); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		if fits {
-			if err = g.advanceEpochs(ctx, e.end(), e.Address+length); err != nil {
-				return nil, err
-			}
-			if limit, err = g.findUsed(ctx, e.end(), e.Address+length); err != nil {
-				return nil, err
-			}
-		}
-		if length > limit-e.Address {
-			return nil, failf(ResourceExhausted, "region %s cannot have more than %d bytes where it is, since the bytes after it are in use or on another node", name,
-				limit-e.Address).of("grow region", nil, nil)
-		}
-		e.Length = length
-		if e.Type != "" {
-			e.Shape = append([]uint64{length / row}, e.Shape[1:]...)
-		}
-		if done, err := g.storeEntries(ctx, d, &e); err != nil || done {
-			return g.regionOf(&e), err
-		}
 	}
-}
-
-// growthLimit returns the address up to which the directory lets a region extend, and the next region, if any. length is the requested length.
-func (g *Grid) growthLimit(ctx context.Context, d *directory, e *regionEntry, length uint64) (limit uint64, next *regionEntry, err error) {
-	if e.isPlaceholder() {
-		return 0, nil, failf(FailedPrecondition, "region %s stands for the regions on added nodes, and cannot grow", e.Name).of("grow region", nil, nil)
-	}
-	if e.extended && !d.fits(e.Address, length) {
-		if err = g.RefreshNodes(ctx); err != nil {
-			return 0, nil, err
-		}
-		d.addedBytes = g.TotalSize() - d.size
-	}
-	if limit = d.limitAt(e.Address); limit < e.end() {
-		limit = e.end()
-	}
-	if next = d.firstOverlap(e.end(), limit); next != nil {
-		limit = next.Address
-	}
-	if border := (e.Address/d.segment + 1) * d.segment; border < limit {
-		stays := e.OneNode
-		if !stays && e.end() <= border {
-			stays, err = g.holdsStructure(ctx, e)
-		}
-		if stays {
-			limit = border
-		}
-	}
-	return limit, next, err
 }
 
 // holdsStructure reports whether a region holds a dictionary, queue or log. It checks the contents too: an application may use such a name for its own data.
@@ -429,63 +227,11 @@ func (g *Grid) holdsStructure(ctx context.Context, e *regionEntry) (bool, error)
 // dictionary's regions on other nodes.
 func (g *Grid) DropRegion(ctx context.Context, name string) error {
 	defer g.near.invalidateRegion(shownName(name))
-	for {
-		d, found, err := g.findEntry(ctx, "drop region", name)
-		if err != nil {
-			return err
-		}
-		if err = g.requestDrop(ctx, d, found, &pbDropRegion{Region: found.key()}); !errors.Is(err, errNoRegionService) {
-			return err
-		}
-		if d, err = g.directory(ctx); err != nil {
-			return err
-		}
-		all, fail := d.markDropped(found.Name)
-		if fail != nil {
-			return fail.of("drop region", nil, nil)
-		}
-		done, err := g.storeEntries(ctx, d, all...)
-		if err != nil {
-			return err
-		}
-		for i := 0; done && i < len(all) && err == nil; i++ {
-			if e := all[i]; e.InPlace {
-				err = g.advanceEpochs(ctx, e.Address, e.end())
-			} else {
-				err = g.clearDropped(ctx, d, e.ID)
-			}
-		}
-		if done {
-			return err
-		}
+	d, found, err := g.findEntry(ctx, "drop region", name)
+	if err != nil {
+		return err
 	}
-}
-
-// markDropped marks the entries of a region and of its other parts as dropped, and returns them.
-func (d *directory) markDropped(name string) (all []*regionEntry, fail *Error) {
-	found, fail := d.find(name)
-	if fail != nil {
-		return nil, fail
-	}
-	if whole := found.partOf(); whole != "" {
-		if there, _ := d.find(whole); there != nil {
-			return nil, failf(FailedPrecondition, "region %s is a part of the dictionary in %s: drop that", name, whole)
-		}
-	}
-	for i := 0; found.isPlaceholder() && i < len(d.entries); i++ {
-		if d.entries[i].extended {
-			return nil, failf(FailedPrecondition, "region %s stands for the regions on added nodes: drop those first", name)
-		}
-	}
-	for i := range d.entries {
-		if e := &d.entries[i]; e.state == regionInUse && (e.Name == name || e.partOf() == name) {
-			if e.state = regionDropped; e.InPlace {
-				e.state = regionFree
-			}
-			all = append(all, e)
-		}
-	}
-	return all, nil
+	return g.requestDrop(ctx, d, found, &pbDropRegion{Region: found.key()})
 }
 
 func sameShape(a, b []uint64) bool {

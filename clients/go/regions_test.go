@@ -45,13 +45,7 @@ type regionCase struct {
 			ID     number
 		}
 	}
-	AddedNodes        uint64 `json:"added_nodes"`
-	Places            uint32
-	Taken             []struct{ Address, Length number }
-	Length, Alignment number
-	Node              *int
-	Address           *number
-	Names             []struct {
+	Names []struct {
 		Name  string
 		Valid bool
 	}
@@ -67,20 +61,6 @@ func TestRegionVectors(t *testing.T) {
 	for _, c := range load[regionCase](t, "regions.json") {
 		if c.Tail != nil {
 			checkDirectory(t, &c)
-		} else if c.Taken != nil {
-			d := &directory{size: uint64(c.SegmentSize) * uint64(c.Nodes), segment: uint64(c.SegmentSize), slots: c.Places}
-			d.addedBytes = c.AddedNodes * d.segment
-			for _, taken := range c.Taken {
-				d.entries = append(d.entries, regionEntry{RegionInfo: RegionInfo{Address: uint64(taken.Address), Length: uint64(taken.Length)}})
-			}
-			node := -1
-			if c.Node != nil {
-				node = *c.Node
-			}
-			at, found := d.chooseAddress(uint64(c.Length), uint64(c.Alignment), node, nil)
-			if found != (c.Address != nil) || (found && at != uint64(*c.Address)) {
-				t.Errorf("%s: it goes to %d (%v)", c.Name, at, found)
-			}
 		}
 		for _, one := range c.Names {
 			if isPlainName(one.Name) != one.Valid {

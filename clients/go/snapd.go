@@ -327,7 +327,7 @@ type snapdConn struct {
 	hasPartner bool   // the node has two snapshot processes, which can swap roles
 }
 
-// discoverSnapd fills in the addresses of a node's snapshot processes from the first server that responds. Servers before 0.4 report none.
+// discoverSnapd fills in the addresses of a node's snapshot processes from the first server that responds.
 func (g *Grid) discoverSnapd(ctx context.Context, number int, config *NodeConfig) (fail *Error) {
 	if tunnel := g.config.origin.tunnel; tunnel != "" {
 		if _, fail := g.checkReports(ctx, tunnel); fail != nil {

@@ -13,13 +13,6 @@ type layoutTable struct {
 	parts map[structureSpec][]*partRegion
 }
 
-// clear empties the table after the client has written to the region directory itself, which the nodes of the parts do not notice at once.
-func (t *layoutTable) clear() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.parts = nil
-}
-
 // A structureSpec has the name of a structure and all options that opening checks.
 type structureSpec struct {
 	region, name    string

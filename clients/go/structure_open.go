@@ -353,9 +353,6 @@ func (g *Grid) sendOpen(ctx context.Context, e *regionEntry, id uint64, open *pb
 		}
 		request := &pbRequest{RegionEpoch: region.epochs.forRequest(n.number), Op: &pbRequest_OpenPart{OpenPart: open}}
 		response, err := g.askNode(ctx, "open_part", n.number, request, func(r *pbResponse) bool { return r.GetOpenPart() != nil })
-		if errors.Is(err, Unimplemented) {
-			err = n.oldServerError()
-		}
 		if !errors.Is(err, Aborted) || !g.epochs.differ(region.epochs) {
 			return response.GetOpenPart(), err
 		}

@@ -170,10 +170,23 @@ func (id *identity) loadPair() (*tls.Certificate, *Error) {
 	switch {
 	case err == nil:
 		return &pair, nil
-	case strings.Contains(err.Error(), "does not match"):
+	case isPrivateKey(key):
 		return nil, authErrorf("%s: this key belongs to another certificate: copy the two files that were made together", id.key)
 	}
 	return nil, authErrorf("%s: no private key in PEM form without a passphrase: copy the file again, or take the passphrase away with 'openssl pkey'", id.key)
+}
+
+// isPrivateKey reports whether the first private key in a PEM file can be parsed.
+func isPrivateKey(text []byte) bool {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if strings.HasSuffix(block.Type, "PRIVATE KEY") {
+			_, pkcs8 := x509.ParsePKCS8PrivateKey(block.Bytes)
+			_, pkcs1 := x509.ParsePKCS1PrivateKey(block.Bytes)
+			_, ec := x509.ParseECPrivateKey(block.Bytes)
+			return pkcs8 == nil || pkcs1 == nil || ec == nil
+		}
+	}
+	return false
 }
 
 // isCertificate reports whether the first certificate in a PEM file can be parsed.

@@ -33,7 +33,7 @@ type Worker struct {
 }
 
 // Worker returns a worker for the queues, given in order of priority: each job comes from the first queue that has one. A queue whose node is down holds up the
-// others for 5 s, and is then skipped until it is back. Servers of version 0.3 cannot wait for several queues.
+// others for 5 s, and is then skipped until it is back.
 func (g *Grid) Worker(queues ...*Queue) *Worker {
 	return &Worker{grid: g, queues: append([]*Queue(nil), queues...)}
 }
@@ -67,7 +67,6 @@ func (w *Worker) Run(ctx context.Context, do func(ctx context.Context, job *Job)
 	working, stopWorking := withGracePeriod(ctx, grace)
 	defer stopWorking()
 	r := &workerRun{Worker: w, ctx: ctx, working: working, do: do, states: make([]queueState, len(w.queues)), wakeups: make(chan queueWakeup, len(w.queues))}
-	r.oldNodes = map[*node]bool{}
 	defer r.settle()
 	go r.requeueOverdueJob(working)
 	for {
@@ -98,7 +97,6 @@ type workerRun struct {
 	do        func(context.Context, *Job) error
 	states    []queueState
 	groups    []*queueGroup
-	oldNodes  map[*node]bool // their servers lack JobSelect
 	wakeups   chan queueWakeup
 	current   int            // index of the queue of the last job
 	wasIdle   bool           // the last job ended a long sleep, so the queues are probably empty: sleep without trying them

@@ -112,9 +112,6 @@ func (r *workerRun) regroup() {
 			continue
 		}
 		n := q.grid.nodeAt(part.Address)
-		if r.oldNodes[n] {
-			continue
-		}
 		group := newest[n]
 		if group == nil || len(group.parts) == groupMax {
 			group = &queueGroup{node: n, selection: selection{more: true}}
@@ -167,8 +164,6 @@ func (r *workerRun) recordSelection(group *queueGroup, found selection, err erro
 			group.selection = found
 		}
 		return nil
-	case errors.Is(err, Unimplemented):
-		r.oldNodes[group.node] = true
 	case !errors.Is(err, NotFound) && !errors.Is(err, PermissionDenied):
 		return err
 	}
