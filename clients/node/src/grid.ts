@@ -699,29 +699,6 @@ export class Grid extends EventEmitter {
         return new Regions(this, this.context, this.timeoutMs, callOptions(options), service);
     }
 
-    /** @internal Returns how many pages were ever written in each cell of a page-aligned range on one node, or undefined if the node refuses to tell. */
-    async countWrittenPages(address: bigint, length: bigint, cellBytes: bigint, options: CallOptions): Promise<readonly number[] | undefined> {
-        const node = Number(address / this.config.segmentSize), take = ({pagesWritten}: ResultOf<"map">) => pagesWritten;
-        try {
-            return (await this.ask(node, {case: "map", value: {address, length, cellBytes}}, "map", take, options)).value;
-        } catch (error) {
-            if (error instanceof McompError && (error.status === "UNIMPLEMENTED" || error.status === "PERMISSION_DENIED"))
-                return undefined;
-            throw error;
-        }
-    }
-
-    /** @internal Errors: as {@link nodeStatus}. */
-    async renewEpoch(node: number, options: CallOptions, range: {address?: bigint; length?: bigint} = {}): Promise<void> {
-        const take = ({regionEpoch}: ResultOf<"newRegionEpoch">) => regionEpoch;
-        try {
-            this.context.epochs.set(node, (await this.ask(node, {case: "newRegionEpoch", value: range}, "newRegionEpoch", take, options)).value);
-        } catch (error) {
-            if (!(error instanceof McompError) || error.status !== "UNIMPLEMENTED") // it is older
-                throw error;
-        }
-    }
-
     /** The region of this name. Creating, growing and dropping one take time in proportion to its size, so their timeout applies to each step.
      *  Errors: NOT_FOUND, with the nearest name there is; PERMISSION_DENIED for a name that the user may not use, whether or not the region exists. */
     async region(name: string, options: CallOptions = {}): Promise<Region> {

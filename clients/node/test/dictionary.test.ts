@@ -360,20 +360,6 @@ describe("dictionaries", () => {
         }),
     );
 
-    test("report outdated servers", () =>
-        TestGrid.withClient({segment_size: 8 * MIB, tls: false, unknown: ["open_part"]}, async (grid) => {
-            const all = [
-                grid.dict("x").set("ana", 1, options),
-                grid.jobs("x").put(1, options),
-                grid.log("x").append(1, options),
-            ];
-            for (const {status, message, node} of await Promise.all(all.map(failure))) {
-                assert.deepEqual([status, node], ["UNIMPLEMENTED", 0]);
-                assert.match(message, /server of node 0 is of an earlier release.*upgrade it/);
-            }
-            assert.deepEqual(await grid.regions(options), []);
-        }));
-
     test("apply each add exactly once across server crashes", () =>
         TestGrid.withClient({nodes: 1, segment_size: 8 * MIB}, async (grid, servers) => {
             const visits = grid.dict<number>("visits"),

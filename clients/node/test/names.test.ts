@@ -125,18 +125,15 @@ async function checkRepeats(shop: Grid): Promise<void> {
     await shop.dropRegion("shop:twice");
 }
 
-async function checkFallback(admin: Grid): Promise<void> {
-    const refused = new Set<string>();
-    intercept(admin, (kind) => {
-        refused.add(kind);
-        return Promise.reject(new McompError({status: "UNIMPLEMENTED", text: "unknown operation"}));
-    });
-    await admin.dict("old:d").set("k", 1);
-    await admin.createRegion("old:r", {length: 64, alignment: 4 * MIB});
-    await admin.growRegion("old.-r", 128);
-    await admin.dropRegion("old.-r");
-    await assertFails(admin.region("old:r"), "NOT_FOUND");
-    assert.equal(refused.size, 4);
+async function checkUpgradeAdvice(admin: Grid): Promise<void> {
+    intercept(admin, () => Promise.reject(new McompError({status: "UNIMPLEMENTED", text: "unknown operation"})));
+    for (const call of [
+        () => admin.dict("new").set("k", 1),
+        () => admin.createRegion("new", {length: 64}),
+        () => admin.growRegion("payroll", 128),
+        () => admin.dropRegion("payroll"),
+    ])
+        await assert.rejects(call, {status: "UNIMPLEMENTED", message: /upgrade the servers first/});
 }
 
 test("rights by name", (t) =>
@@ -151,7 +148,7 @@ test("rights by name", (t) =>
             await t.test("structures", () => checkStructures(shop, viewer));
             await t.test("a quota error is not retried", () => checkQuota(small));
             await t.test("requests can be repeated", () => checkRepeats(shop));
-            await t.test("the client takes over from an older server", () => checkFallback(admin));
+            await t.test("a server that lacks a request must be upgraded", () => checkUpgradeAdvice(admin));
         } finally {
             await Promise.all([shop, small, viewer].map((grid) => grid.close()));
         }
@@ -198,7 +195,7 @@ test("an entry keeps the flag SUSPECT", () => {
         oneNode: false,
     });
     data[12] = 4 | 16;
-    const entry = Directory.create(1n << 20n, 1n << 20n).decodeEntry(0, data)!;
+    const entry = new Directory(1n << 20n, 1n << 20n, 16).decodeEntry(0, data)!;
     assert.ok(entry.isSuspect);
     assert.deepEqual(encodeEntry(entry), data);
 });

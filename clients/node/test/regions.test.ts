@@ -40,17 +40,10 @@ interface RegionCase {
     tail?: string;
     error?: string;
     regions?: RegionJson[];
-    places: number;
-    taken?: {address: string; length: string}[];
-    length: string;
-    alignment: string;
-    node: number | null;
-    address: string | null;
     names?: {name: string; valid: boolean}[];
     types?: {type: string; bytes: string}[];
     spellings?: {given: string; shown: string; stored: string}[];
     type_names?: {name: string; type: string}[];
-    added_nodes?: number;
     split?: {region: string; seed: string; keys?: {key: string; region: string; id: string}[]};
 }
 
@@ -104,20 +97,6 @@ describe("regions.json", () => {
     for (const vector of vectors<RegionCase>("regions.json")) {
         test(vector.name, () => {
             if (vector.tail !== undefined) checkDirectory(vector, unhex(vector.tail));
-            if (vector.taken) {
-                const k = BigInt(vector.segment_size),
-                    directory = new Directory(k * BigInt(vector.nodes), k, vector.places);
-                directory.entries = vector.taken.map(
-                    ({address, length}) => ({address: BigInt(address), length: BigInt(length)}) as Entry,
-                );
-                directory.addedBytes = k * BigInt(vector.added_nodes ?? 0);
-                const found = directory.findSpace(
-                    BigInt(vector.length),
-                    BigInt(vector.alignment),
-                    vector.node ?? undefined,
-                );
-                assert.equal(found === undefined ? null : `${found}`, vector.address);
-            }
             for (const {name, valid} of vector.names ?? []) assert.equal(isPlainName(name), valid, name);
             for (const {given, shown, stored} of vector.spellings ?? [])
                 assert.deepEqual([shownName(given), storedName(given)], [shown, stored]);
@@ -383,22 +362,3 @@ describe("regions", () => {
             assert.equal((await failure(grid.growRegion("dict/words", 20 << 20))).status, "RESOURCE_EXHAUSTED");
         }));
 });
-
-test("the search for free space reads only what was written", () =>
-    TestGrid.withClient({nodes: 2, segment_size: 16 << 20}, async (grid) => {
-        const mib = 1n << 20n,
-            regions = grid["names"]({}),
-            read = grid.read.bind(grid);
-        let reads = 0;
-        grid.read = (...parameters) => {
-            reads++;
-            return read(...parameters);
-        };
-        assert.deepEqual([await regions["findUsed"](5n, 30n * mib + 7n), reads], [30n * mib + 7n, 0]);
-        await grid.write(2n * mib, Buffer.alloc(8)); // written, but still zero
-        for (const address of [30n * mib + 6n, 16n * mib, 16n * mib - 1n, mib, 5n]) {
-            await grid.write(address, Buffer.of(1));
-            assert.equal(await regions["findUsed"](5n, 30n * mib + 7n), address);
-        }
-        assert.equal(await regions["findUsed"](6n, mib), mib);
-    }));

@@ -181,7 +181,7 @@ describe("transactions with steps on several nodes", () => {
             for (let i = 0; i < 20; i++) transaction.set(all, String(i), i);
             const {status, message, node} = await failure(transaction.commit());
             assert.deepEqual([status, node], ["UNIMPLEMENTED", 0]);
-            assert.match(message, /server of node 0 is of an earlier release.*upgrade the servers first/);
+            assert.match(message, /upgrade the servers first/);
             assert.equal(await all.count(), 0);
         }));
 

@@ -3,8 +3,6 @@
 // epoch that its node had when the region was last verified in the directory. See "Epochs" in docs/internals/regions.md
 // for the rules and why they suffice.
 
-const OLD_NODE = 1n; // marks a node without epoch support, which never rejects a request
-
 /** Region epochs, indexed by node number. */
 export class Epochs {
     private readonly byNode: (bigint | undefined)[] = [];
@@ -14,9 +12,9 @@ export class Epochs {
         return this.byNode[node];
     }
 
-    /** Stores an epoch that the node reported or that get() returned. */
+    /** Stores an epoch that the node reported or that get() returned. A served snapshot reports 0. */
     set(node: number, epoch: bigint): void {
-        this.byNode[node] = epoch || OLD_NODE;
+        this.byNode[node] = epoch;
     }
 
     /** Returns true if every epoch that is known here has the same value in `others`. */
@@ -26,7 +24,6 @@ export class Epochs {
 
     /** Returns the epoch to send in a request to the node, or 0 for no check. */
     forRequest(node: number): bigint {
-        const epoch = this.byNode[node] ?? 0n;
-        return epoch === OLD_NODE ? 0n : epoch;
+        return this.byNode[node] ?? 0n;
     }
 }

@@ -144,3 +144,11 @@ export function ignoreStatus(...statuses: StatusName[]): (error: unknown) => und
         return undefined;
     };
 }
+
+/** Adds the remedy to a node's error about a request or step that it does not know. Returns other errors unchanged. */
+export function withUpgradeAdvice(error: unknown): unknown {
+    if (!hasStatus(error, "UNIMPLEMENTED"))
+        return error;
+    const {status, node, ranges, message} = error;
+    return new McompError({status, node, ranges, cause: error, text: `${message}: upgrade the servers first`});
+}

@@ -21,7 +21,7 @@ const STARTS_WITH_PREFIX = new RegExp(`^${PREFIX}`),
 /** Recently hashed names by their stored spelling, for error messages. */
 const recent = new Map<string, string>();
 
-/** A colon is stored as ".-", because older clients would reject the whole directory. */
+/** A colon is stored as ".-", because a stored name has no colons. */
 function escapeColons(name: string): string {
     return name.replaceAll(":", ".-");
 }

@@ -74,7 +74,7 @@ async function queryNode(context: Context, options: CallOptions, number: number)
     return {conn, status: call.nodeStatus!};
 }
 
-/** Returns the addresses of a node's snapshot processes. Servers before 0.4 report none. */
+/** Returns the addresses of a node's snapshot processes. */
 function findSnapshotAddresses(status: StatusResult, node: number): Partial<NodeConfig> {
     const added = status.addedNodes[node - status.nodes];
     const snapshotAddress = parseOptional(added?.snapshotAddress ?? status.snapshotAddresses[node]);

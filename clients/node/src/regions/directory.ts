@@ -3,21 +3,15 @@
 import {NODES_MAX} from "../base/config.js";
 import {fail} from "../base/errors.js";
 import {isValidName, NAME_BYTES_MAX, shownName, STORED_NAME, storedName} from "../base/names.js";
-import {roundUp} from "../base/split.js";
 import {editDistance} from "../base/suggest.js";
 
 export const PAGE = 4096n,
     HEADER_BYTES = 40,
-    ENTRY_BYTES = 256,
-    ID_BYTES = 12;
+    ENTRY_BYTES = 256;
 const MAGIC = "mcompdir",
     FORMAT = 1,
     SLOTS_MAX = 1008,
     DIMENSIONS_MAX = 8;
-const SLOTS_RESERVED = 16; // slots at the end of a full-size directory that only the servers' migrations use
-/** Name of the region that extended entries point to in the fields that older clients read. */
-export const PLACEHOLDER = "mcomp/placeholder",
-    PLACEHOLDER_BYTES = 64;
 /** Offsets of the fields that an extended entry stores elsewhere. */
 export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72},
     EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
@@ -70,7 +64,7 @@ export interface HashRange {
 export interface Entry extends RegionInfo {
     readonly slot: number;
     readonly state: State;
-    /** True if older clients may not change the entry. */
+    /** True if the hash range is valid, and the entry may be extended. */
     readonly isProtected?: boolean | undefined;
     /** True if a recovery could not verify whose data the region holds. It then grants no rights by name. */
     readonly isSuspect?: boolean | undefined;
@@ -78,11 +72,6 @@ export interface Entry extends RegionInfo {
     readonly hashes?: HashRange | undefined;
     /** The address of the placeholder if the entry is extended, which means that the region is on added nodes. */
     readonly placeholder?: bigint | undefined;
-}
-
-export interface Span {
-    readonly from: bigint;
-    readonly to: bigint;
 }
 
 export {isValidName, shownName, storedName};
@@ -155,10 +144,6 @@ export function fieldsOf({placeholder}: Entry): typeof PLAIN_FIELDS {
     return placeholder === undefined ? PLAIN_FIELDS : EXTENDED_FIELDS;
 }
 
-export function isPlaceholder({name, isProtected}: Entry): boolean {
-    return name === PLACEHOLDER && isProtected === true;
-}
-
 /** Returns true if the list has this entry, unchanged. */
 export function hasEntry(entries: readonly Entry[], entry: Entry): boolean {
     return entries.some((other) => other.slot === entry.slot && encodeEntry(other).equals(encodeEntry(entry)));
@@ -180,7 +165,7 @@ export function encodeEntry(entry: Entry): Buffer {
             (entry.isSuspect ? Flag.SUSPECT : 0),
         12,
     );
-    // in an extended entry, older clients see one byte of the placeholder
+    // in an extended entry, the usual fields describe one byte of the placeholder
     [placeholder ?? 0n, 1n, entry.alignment, entry.createdNs].forEach((value, i) =>
         out.writeBigUInt64LE(value, 16 + 8 * i),
     );
@@ -214,8 +199,6 @@ export class Directory {
     /** Address of the header. */
     readonly top: bigint;
     entries: Entry[] = [];
-    /** Bytes of the added nodes on which regions may be placed. */
-    addedBytes = 0n;
     /** True if the entries come from the name table of another node than the directory's. */
     isCached = false;
 
@@ -249,17 +232,6 @@ export class Directory {
                 "the region directory is damaged: a program wrote over its header, the last 4096 bytes of the grid",
             );
         return new Directory(size, segmentSize, slots, used, header.readBigUInt64LE(16), nextId);
-    }
-
-    /** Creates an empty directory for a grid that has none. */
-    static create(size: bigint, segmentSize: bigint): Directory {
-        const slots = defaultSlotCount(segmentSize);
-        if (segmentSize < BigInt(slots * ENTRY_BYTES) + PAGE)
-            throw fail(
-                "FAILED_PRECONDITION",
-                "the grid has no space for a region directory: its nodes need a segment_size of 8 KiB or more",
-            );
-        return new Directory(size, segmentSize, slots);
     }
 
     /** Returns the patches that move the directory to the end of a grid of a different shape, for restoring a snapshot
@@ -299,32 +271,9 @@ export class Directory {
         return out;
     }
 
-    /** Returns the header as it will be once these entries are stored. */
-    headerWith(entries: readonly Entry[]): Buffer {
-        const nextId = entries.reduce((next, {id}) => (id < next ? next : id + 1n), this.nextId);
-        return new Directory(
-            this.size,
-            this.segmentSize,
-            this.slots,
-            Math.max(this.used, ...entries.map(({slot}) => slot + 1)),
-            this.generation + 1n,
-            nextId,
-        ).header();
-    }
-
     /** The directory's lowest address. All regions on the initial nodes are below it. */
     get start(): bigint {
         return ((this.top - BigInt(this.slots * ENTRY_BYTES)) / PAGE) * PAGE;
-    }
-
-    /** Returns the address up to which a region that starts at `address` may extend. The end of the last added node
-     *  stays free, because the directory moves there when the data is restored into a grid that starts with all these
-     *  nodes. */
-    limitAt(address: bigint): bigint {
-        if (address < this.size) return this.start;
-        return this.addedBytes > 0n
-            ? this.size + this.addedBytes - PAGE - BigInt(defaultSlotCount(this.segmentSize) * ENTRY_BYTES)
-            : this.size;
     }
 
     addressOf(slot: number): bigint {
@@ -413,60 +362,5 @@ export class Directory {
             .sort((a, b) => a.far - b.far);
         const hint = nearest && nearest.far <= name.length / 3 + 1 ? `: did you mean ${nearest.name}?` : "";
         throw fail("NOT_FOUND", `there is no region ${JSON.stringify(name)}${hint}`);
-    }
-
-    /** Returns the first free slot, or undefined if the directory is full. */
-    findFreeSlot(): number | undefined {
-        const taken = new Set(this.entries.map((entry) => entry.slot));
-        for (let slot = 0; slot < (this.slots < SLOTS_MAX ? this.slots : this.slots - SLOTS_RESERVED); slot++) {
-            if (!taken.has(slot)) return slot;
-        }
-        return undefined;
-    }
-
-    /** Returns the number of unallocated bytes on the node whose segment starts at `from`. */
-    freeBytes(from: bigint): bigint {
-        const limit = this.limitAt(from),
-            to = from + this.segmentSize < limit ? from + this.segmentSize : limit;
-        const taken = this.entries.map(
-            (entry) => (endOf(entry) < to ? endOf(entry) : to) - (entry.address > from ? entry.address : from),
-        );
-        return taken.reduce((left, bytes) => left - (bytes > 0n ? bytes : 0n), to - from);
-    }
-
-    /** Returns the first entry that overlaps [from, to). */
-    findOverlap({from, to}: Span): Entry | undefined {
-        return this.entries.find((entry) => entry.address < to && endOf(entry) > from);
-    }
-
-    /** Finds an address for a new region: on the initial nodes if possible, and within one node if possible. `used`
-     *  lists unnamed ranges that contain data. */
-    findSpace(
-        length: bigint,
-        alignment: bigint,
-        node: number | undefined,
-        used: readonly Span[] = [],
-    ): bigint | undefined {
-        const taken = [...this.entries.map((entry) => ({from: entry.address, to: endOf(entry)})), ...used].sort(
-            (a, b) => (a.from < b.from ? -1 : 1),
-        );
-        const k = this.segmentSize,
-            ranges: Span[] = [];
-        for (const start of [0n, this.size]) {
-            const limit = this.limitAt(start);
-            for (let from = start; from < limit; from += k) {
-                if (node === undefined || BigInt(node) === from / k)
-                    ranges.push({from, to: from + k < limit ? from + k : limit});
-            }
-            if (node === undefined) ranges.push({from: start, to: limit});
-        }
-        for (const {from, to} of ranges) {
-            let at = roundUp(from, alignment);
-            for (const span of taken) {
-                if (span.from < at + length && span.to > at) at = roundUp(span.to, alignment);
-            }
-            if (at + length <= to) return at;
-        }
-        return undefined;
     }
 }

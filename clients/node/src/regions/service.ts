@@ -4,7 +4,7 @@
 import {randomInt} from "node:crypto";
 import type {MessageInitShape} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
-import {hasStatus, ignoreStatus, McompError} from "../base/errors.js";
+import {ignoreStatus, McompError, withUpgradeAdvice} from "../base/errors.js";
 import {listen, stopListening} from "../conn/call.js";
 import type {CreateRegionSchema, LookUpResult} from "../gen/mcomp_pb.js";
 import type {Op, ResultOf} from "../wire/frame.js";
@@ -31,6 +31,9 @@ type Ask = <K extends Kind, Value>(
 
 /** The fields of a CreateRegion request, except the name. */
 export type CreateFields = Omit<Exclude<MessageInitShape<typeof CreateRegionSchema>, {$typeName: string}>, "name">;
+
+/** What a region must hold to be dropped. "region" stands for anything. */
+export type DropKind = "region" | "cache" | "limiter";
 
 /** A new region. */
 export interface Created {
@@ -81,7 +84,8 @@ export class RegionService {
     }
 
     /** Sends LookUp to the preferred node, and to the others if that is slow. Returns the first result, or undefined if
-     *  the preferred node does not support the request. The errors of other nodes are ignored. */
+     *  the preferred node cannot give one: it serves a snapshot, or the result exceeds max_message. The errors of other
+     *  nodes are ignored. */
     private async race<Value>(
         value: {name?: string; probe?: boolean},
         preferred: number,
@@ -121,9 +125,9 @@ export class RegionService {
         }
     }
 
-    /** Creates a region. Returns undefined if the client must do that itself. */
-    async create(name: string, fields: CreateFields): Promise<Created | undefined> {
-        return await this.send(
+    /** Creates a region. */
+    create(name: string, fields: CreateFields): Promise<Created> {
+        return this.send(
             {case: "createRegion", value: {...fields, name: storedName(name)}},
             "createRegion",
             fields.length ?? 0n,
@@ -134,29 +138,15 @@ export class RegionService {
         );
     }
 
-    /** Extends a region in place. Returns false if the client must do that itself. Errors: NOT_FOUND if the entry no
-     *  longer exists. */
-    async grow(entry: Entry, length: bigint): Promise<boolean> {
-        const isGrown = await this.send(
-            {case: "growRegion", value: {region: keyOfEntry(entry), length}},
-            "growRegion",
-            length - entry.length,
-            () => true,
-        );
-        return isGrown ?? false;
+    /** Extends a region in place, and returns true. Errors: NOT_FOUND if the entry no longer exists. */
+    grow(entry: Entry, length: bigint): Promise<boolean> {
+        const value = {region: keyOfEntry(entry), length};
+        return this.send({case: "growRegion", value}, "growRegion", length - entry.length, () => true);
     }
 
-    /** Drops a region, which has `bytes` together with its other parts. Returns false if the client must do that
-     *  itself. */
-    async drop(entry: Entry, bytes: bigint, field: "region" | "cache" | "limiter" = "region"): Promise<boolean> {
-        return (
-            (await this.send(
-                {case: "dropRegion", value: {[field]: keyOfEntry(entry)}},
-                "dropRegion",
-                bytes,
-                () => true,
-            )) ?? false
-        );
+    /** Drops a region, which has `bytes` together with its other parts. */
+    async drop(entry: Entry, bytes: bigint, kind: DropKind): Promise<void> {
+        await this.send({case: "dropRegion", value: {[kind]: keyOfEntry(entry)}}, "dropRegion", bytes, () => true);
     }
 
     /** Throws PERMISSION_DENIED if a region of this name would be hidden from the user. */
@@ -165,14 +155,13 @@ export class RegionService {
             await this.send({case: "checkName", value: {name: storedName(name)}}, "checkName", 0n, () => true);
     }
 
-    /** Sends a request for which the node checks or zeroes `bytes` of memory. Returns undefined if the server is too
-     *  old. */
+    /** Sends a request for which the node checks or zeroes `bytes` of memory. */
     private async send<K extends Kind, Value>(
         op: Op,
         kind: K,
         bytes: bigint,
         take: (result: ResultOf<K>) => Value | undefined,
-    ): Promise<Value | undefined> {
+    ): Promise<Value> {
         const {config, initialSize, size} = this.context;
         try {
             return await this.ask(
@@ -183,13 +172,12 @@ export class RegionService {
                 1 + Number((bytes < size ? bytes : size) / BYTES_PER_TIMEOUT),
             );
         } catch (error) {
-            if (hasStatus(error, "UNIMPLEMENTED")) return undefined;
             if (
                 kind === "checkName" ||
                 !(error instanceof McompError) ||
                 !INTERRUPTIONS.some((status) => status === error.status)
             )
-                throw error;
+                throw withUpgradeAdvice(error);
             throw new McompError({
                 status: error.status,
                 node: error.node,

@@ -188,8 +188,7 @@ export class SnapdConnection implements FrameSink {
                 status: "FAILED_PRECONDITION",
                 text:
                     `it has no snapshot_address in mcomp.cfg: give each node one, as in node ${node} ` +
-                    '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }. ' +
-                    "Servers before 0.4 do not report it: open the grid with that file",
+                    '{ address = "HOST:PORT" snapshot_address = "HOST:PORT" }',
             });
             return;
         }

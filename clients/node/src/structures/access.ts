@@ -2,7 +2,6 @@
 // What dictionaries, queues and logs need from their grid, and the OpenPart request.
 import {create, type MessageInitShape} from "@bufbuild/protobuf";
 import type {Context} from "../base/context.js";
-import {hasStatus, McompError} from "../base/errors.js";
 import {nodeOf} from "../base/split.js";
 import type {CallOptions} from "../conn/call.js";
 import {callOptions} from "../conn/retries.js";
@@ -41,31 +40,6 @@ export interface StructureSpec {
     };
 }
 
-/** Sends OpenPart to a node. Errors: UNIMPLEMENTED, with advice to upgrade, if the server is too old. */
-export async function requestOpen(
-    access: GridAccess,
-    node: number,
-    fields: OpenFields,
-    options: CallOptions,
-): Promise<OpenPartResult> {
-    try {
-        return (await access.request(
-            node,
-            {case: "openPart", value: create(OpenPartSchema, fields)},
-            "openPart",
-            options,
-        )) as OpenPartResult;
-    } catch (cause) {
-        if (!hasStatus(cause, "UNIMPLEMENTED")) throw cause;
-        throw new McompError({
-            status: "UNIMPLEMENTED",
-            node,
-            cause,
-            text: `the server of node ${node} is of an earlier release, which has no dictionaries, queues and logs: upgrade it`,
-        });
-    }
-}
-
 /** Sends OpenPart for a region. The epoch keeps the node from acting on memory that now belongs to another region.
  *  Errors: NOT_FOUND or OUT_OF_RANGE if the region was dropped or moved, or a restore has removed or shortened it. */
 export function sendOpen(
@@ -76,10 +50,11 @@ export function sendOpen(
     options: CallOptions,
 ): Promise<OpenPartResult> {
     const {address, length} = entry;
+    const op: Op = {case: "openPart", value: create(OpenPartSchema, {...fields, part: {address, length, id}})};
     return access
         .regions(options)
         .open(entry)
         .runTransaction([{address, length: Number(length)}], callOptions(options), (guarded) =>
-            requestOpen(access, nodeOf(access.context, address), {...fields, part: {address, length, id}}, guarded),
+            access.request(nodeOf(access.context, address), op, "openPart", guarded) as Promise<OpenPartResult>,
         );
 }

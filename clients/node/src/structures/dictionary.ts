@@ -441,17 +441,10 @@ export class Dictionary<Value = unknown, K extends Key = string> {
         const value = encodeDelta(delta),
             encodedKey = encodeKey(this.store, key),
             ttlMs = toDurationMs(expireMs);
-        const stepFor = (amount: typeof value): StepOp => {
-            const add: DictAdd = {$typeName: "mcomp.v1.DictAdd", key: encodedKey, delta: amount, expireMs: ttlMs};
-            return {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add};
-        };
-        // retries as floating point, because servers before 0.5 do not add 1 to 0.5
-        const asReal =
-            value.case === "real" || typeof delta === "bigint"
-                ? undefined
-                : () => stepFor({case: "real", value: Number(delta)});
+        const add: DictAdd = {$typeName: "mcomp.v1.DictAdd", key: encodedKey, delta: value, expireMs: ttlMs};
+        const step: StepOp = {case: ifPresent ? "dictAddIfPresent" : "dictAdd", value: add};
         try {
-            return decode((await this.store.step(stepFor(value), options, true, asReal)).sum) as Integer;
+            return decode((await this.store.step(step, options)).sum) as Integer;
         } catch (error) {
             if (error instanceof StepRefusedError && error.refusal === Refusal.ABSENT) return undefined;
             throw this.translateRefusal(key, error);
@@ -495,14 +488,7 @@ export class Dictionary<Value = unknown, K extends Key = string> {
      *  remain. */
     async clear(options: CallOptions = {}): Promise<void> {
         checkOptions("clear", options);
-        try {
-            await this.store.clear(options);
-        } catch (error) {
-            if (!hasStatus(error, "UNIMPLEMENTED")) throw error;
-            // nodes of version 0.3 can only remove single keys
-            for await (const [key] of this.scan(true, undefined, options))
-                await this.delete(key, {timeoutMs: options.timeoutMs, signal: options.signal});
-        }
+        await this.store.clear(options);
     }
 
     /** Deletes the dictionary, if it exists, and frees its memory. Using it again creates an empty one.

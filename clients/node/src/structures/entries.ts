@@ -5,10 +5,9 @@ import {crc32} from "../base/crc32.js";
 import {fail, hasStatus} from "../base/errors.js";
 import {storedBody} from "../base/names.js";
 import type {CallOptions} from "../conn/call.js";
-import {Retries, withExplicitDeadline} from "../conn/retries.js";
+import {withExplicitDeadline} from "../conn/retries.js";
 import {
     DictClearSchema,
-    type DictGetResult,
     DictRemoveSchema,
     type DictScanResult,
     type OpenPartResult,
@@ -83,20 +82,15 @@ export class DictionaryStore extends Structure {
         );
     }
 
-    protected override async dropRegions(options: CallOptions): Promise<void> {
-        if (this.cache) {
-            if (await this.access.regions(options).dropAs(this.region, "cache")) return;
-            await this.openAll(options); // servers before 0.7 check the kind only here
-            this.unshareLayout();
-        }
-        await super.dropRegions(options);
+    protected override dropRegions(options: CallOptions): Promise<void> {
+        return this.access.regions(options).drop(this.region, this.cache ? "cache" : "region");
     }
 
     /** Removes all entries of limiters, and drops the dictionary if it holds nothing else. */
     dropLimiter(options: CallOptions): Promise<void> {
         return this.drop(options, async (timed) => {
             try {
-                if (await this.access.regions(timed).dropAs(this.region, "limiter")) return;
+                return await this.access.regions(timed).drop(this.region, "limiter");
             } catch (error) {
                 if (!hasStatus(error, "FAILED_PRECONDITION")) throw error;
             }
@@ -114,29 +108,13 @@ export class DictionaryStore extends Structure {
 
     /** Removes the key, or returns false if it is not a limiter's. The caller has locked the key in `order`. */
     private async removeLimit(key: Uint8Array, options: CallOptions): Promise<boolean> {
-        const retries = new Retries(this.access.context, options, this.access.defaultMs);
-        for (let ifVersion = ANY_LIMITER; ; ) {
-            try {
-                await this.step(
-                    {case: "dictRemove", value: create(DictRemoveSchema, {key, ifVersion})},
-                    options,
-                    false,
-                );
-                return true;
-            } catch (error) {
-                if (!(error instanceof StepRefusedError)) throw error;
-            }
-            await retries.pause(`others keep changing a key of ${this.name}`);
-            const found = await this.query<DictGetResult>(
-                ({part}) => ({case: "dictGet", value: {part, key}}),
-                "dictGet",
-                options,
-                key,
-                false,
-            );
-            const entry = found?.entry;
-            if (entry?.value?.value.case !== "limitedUntil") return !entry;
-            ifVersion = entry.version; // servers before 0.7 need the exact one
+        const value = create(DictRemoveSchema, {key, ifVersion: ANY_LIMITER});
+        try {
+            await this.step({case: "dictRemove", value}, options, false);
+            return true;
+        } catch (error) {
+            if (error instanceof StepRefusedError) return false;
+            throw error;
         }
     }
 
@@ -176,11 +154,7 @@ export class DictionaryStore extends Structure {
             if (scanned.last < last) pending.push({first: scanned.last + 1, last, from});
             if (next > 0n) pending.push({first, last: Math.min(last, scanned.last), from: next});
             const isWider = scanned.first < first || scanned.last > last; // a restore has undone a split
-            const inRange = isWider ? entries.filter(({key}) => first <= crc32(key) && crc32(key) <= last) : entries;
-            // older nodes ignore the prefix
-            yield prefix.length > 0
-                ? inRange.filter(({key}) => prefix.equals(key.subarray(0, prefix.length)))
-                : inRange;
+            yield isWider ? entries.filter(({key}) => first <= crc32(key) && crc32(key) <= last) : entries;
         }
     }
 }

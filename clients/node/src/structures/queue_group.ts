@@ -58,7 +58,6 @@ export class QueueGroup extends Watchable {
     constructor(
         store: QueueStore,
         private readonly node: number,
-        private readonly oldNodes: Set<number>,
     ) {
         super(store);
     }
@@ -71,8 +70,7 @@ export class QueueGroup extends Watchable {
         try {
             found = await store.selectQueue(node, parts, waitMs, options);
         } catch (error) {
-            if (hasStatus(error, "UNIMPLEMENTED")) this.oldNodes.add(node);
-            else if (!hasStatus(error, "NOT_FOUND") && !hasStatus(error, "PERMISSION_DENIED")) throw error;
+            if (!hasStatus(error, "NOT_FOUND") && !hasStatus(error, "PERMISSION_DENIED")) throw error;
             for (const source of sources) source.needsTake = true;
             return true;
         }
@@ -97,8 +95,8 @@ export class QueueGroup extends Watchable {
     }
 }
 
-/** Updates the group of each queue. Groups that have not changed keep their state. `oldNodes` lack JobSelect. */
-export function regroup(sources: readonly Source[], oldNodes: Set<number>): void {
+/** Updates the group of each queue. Groups that have not changed keep their state. */
+export function regroup(sources: readonly Source[]): void {
     if (sources.length <= UNGROUPED_MAX) return;
     const groups: QueueGroup[] = [],
         newest = new Map<number, QueueGroup>();
@@ -109,7 +107,6 @@ export function regroup(sources: readonly Source[], oldNodes: Set<number>): void
             !location ||
             source.isDown ||
             source.needsTake ||
-            oldNodes.has(location.node) ||
             store.context !== sources[0]!.store.context
         ) {
             source.group = undefined;
@@ -117,7 +114,7 @@ export function regroup(sources: readonly Source[], oldNodes: Set<number>): void
         }
         let group = newest.get(location.node);
         if (!group || group.parts.length === GROUP_MAX) {
-            group = new QueueGroup(store, location.node, oldNodes);
+            group = new QueueGroup(store, location.node);
             groups.push(group);
             newest.set(location.node, group);
         }

@@ -21,7 +21,6 @@ function lacksSpace(source: Watchable, error: unknown): boolean {
 /** The source of jobs for one worker loop. */
 export class QueueSelector<Value> {
     private readonly sources: Source[];
-    private readonly oldNodes = new Set<number>();
     private readonly closing = new AbortController();
     private failure: {readonly error: unknown} | undefined;
     /** The last job ended a long sleep, so the queues are probably empty: sleep without trying them. */
@@ -48,7 +47,7 @@ export class QueueSelector<Value> {
             return await takeJob(sources[0]!.store, {waitMs: Infinity, timeoutMs: Infinity, signal: stop}, interrupt);
         for (let isFirst = true; !stop.aborted; isFirst = false) {
             const validFrom = performance.now();
-            regroup(sources, this.oldNodes);
+            regroup(sources);
             if (!isFirst || !this.expectsJob()) await this.sleep();
             if (this.failure && !stop.aborted) throw this.failure.error;
             const job = await this.tryQueues(Math.max(validFrom, performance.now() - REPORT_AGE_MAX_MS));

@@ -417,8 +417,7 @@ export class QueueStore extends Structure implements LeaseQueue {
         return {waiting: Number(waiting), delayed: Number(delayed), taken: Number(taken), failed: Number(failed)};
     }
 
-    /** Scans from a cursor until it has `limit` failed jobs, and sorts them by number. `next` is 0 at the end. Nodes of
-     *  version 0.3 may exceed the limit. */
+    /** Scans from a cursor until it has `limit` failed jobs, and sorts them by number. `next` is 0 at the end. */
     async scanFailed(from: bigint, limit: number, options: CallOptions): Promise<{jobs: JobMessage[]; next: bigint}> {
         const found: JobMessage[] = [];
         options = withExplicitDeadline(options);
@@ -429,7 +428,7 @@ export class QueueStore extends Structure implements LeaseQueue {
                 "jobScan",
                 options,
             );
-            found.push(...(page?.jobs ?? []).filter(({phase}) => phase === JobPhase.FAILED));
+            found.push(...(page?.jobs ?? []));
             from = page?.next ?? 0n;
         } while (from > 0n && found.length < limit);
         return {jobs: found.sort((a, b) => Number(a.number - b.number)), next: from};

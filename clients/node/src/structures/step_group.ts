@@ -6,7 +6,6 @@ import {McompError, type Why} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import {Call, type CallOptions} from "../conn/call.js";
 import type {DictEntry, DictPut, StepResult} from "../gen/mcomp_pb.js";
-import {SHORT_BYTES_MAX} from "../wire/batches.js";
 import {contentOf, copyBytes} from "../wire/text.js";
 import type {Ticket} from "./call_order.js";
 import {isOutage} from "./long_poll.js";
@@ -39,10 +38,6 @@ export function valueBytes(step: StepOp): number {
     return contentOf((step.value as PutFields).value?.value)?.length ?? 0;
 }
 
-function isLong(step: StepOp): boolean {
-    return valueBytes(step) > SHORT_BYTES_MAX;
-}
-
 /** Returns the calls that can share a transaction, starting with `first`, which has waited for its lock and has it. */
 export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
     const members: Ticket[] = [];
@@ -56,7 +51,6 @@ export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
         wait.restartTimeout(first.wait!.getStartTime() ?? 0);
         if (wait.deadline < deadline - ROUNDING_MS || wait.deadline > latest) break;
         if (step) {
-            if (isLong(step) !== isLong(last)) break; // servers before 0.6 number long jobs first
             bytes += STEP_BYTES + ((step.value as PutFields).key?.length ?? 0) + valueBytes(step);
             if (bytes > Math.min(GROUP_BYTES.get(step.case) ?? 0, maxMessage / 2)) break;
             last = step;
@@ -73,7 +67,7 @@ export function selectBatch(steps: readonly StepOp[], start: number): StepOp[] {
     const batch = steps.slice(start, start + STEPS_MAX);
     let bytes = 0;
     const end = batch.findIndex(
-        (step) => (bytes += valueBytes(step)) > BATCH_BYTES || isLong(step) !== isLong(batch[0]!),
+        (step) => (bytes += valueBytes(step)) > BATCH_BYTES,
     );
     return end < 0 ? batch : batch.slice(0, Math.max(end, 1));
 }

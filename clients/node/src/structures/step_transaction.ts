@@ -2,7 +2,7 @@
 // Transactions that include steps: changes to dictionaries, queues and logs.
 import {type Context, now} from "../base/context.js";
 import {crc32} from "../base/crc32.js";
-import {hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
+import {hasStatus, McompError, type Outcome, type RangeOutcome, withUpgradeAdvice} from "../base/errors.js";
 import {nodeOf} from "../base/split.js";
 import {Admission} from "../conn/admission.js";
 import {callOptions, Retries, withDeadline} from "../conn/retries.js";
@@ -211,19 +211,9 @@ export async function commitWithSteps(
                 return {plan, committed: true, steps: steps.map(({value}, i) => value(plan.results[i]!))};
             }
         } catch (error) {
-            if (hasStatus(error, "UNIMPLEMENTED") && error.node !== undefined)
-                throw new McompError({
-                    status: "UNIMPLEMENTED",
-                    node: error.node,
-                    cause: error,
-                    ranges: error.ranges,
-                    text:
-                        `the server of node ${error.node} is of an earlier release, which does not know one of these changes, or allows them only in ` +
-                        "transactions on one node: upgrade the servers first",
-                });
             if (!hasStatus(error, "NOT_FOUND")) {
                 steps.forEach(({structure}) => structure.unshareLayout());
-                throw error;
+                throw withUpgradeAdvice(error);
             }
             // a part has moved, been split or been replaced since it was opened
             steps.forEach(({structure}, i) => structure.invalidate(locations[i]!));

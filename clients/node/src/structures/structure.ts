@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Base class of dictionaries, queues and logs: sends queries and single-step transactions.
 import {now} from "../base/context.js";
-import {fail, hasStatus, McompError, type Outcome, type RangeOutcome} from "../base/errors.js";
+import {fail, hasStatus, McompError, type Outcome, type RangeOutcome, withUpgradeAdvice} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {NearCache} from "../base/near_cache.js";
 import {Admission} from "../conn/admission.js";
@@ -168,16 +168,10 @@ export abstract class Structure extends BackingRegions {
 
     /** Drops the cached location after NOT_FOUND, because the structure may have moved. Rethrows any other error. */
     invalidateIfMoved(location: PartLocation, error: unknown): void {
-        if (!hasStatus(error, "NOT_FOUND")) this.unshareLayout();
-        if (hasStatus(error, "UNIMPLEMENTED"))
-            throw new McompError({
-                status: "UNIMPLEMENTED",
-                node: location.node,
-                cause: error,
-                ranges: error.ranges,
-                text: `the server of node ${location.node} is of an earlier release, which cannot do this with ${this.name}: upgrade the servers first`,
-            });
-        if (!hasStatus(error, "NOT_FOUND")) throw error;
+        if (!hasStatus(error, "NOT_FOUND")) {
+            this.unshareLayout();
+            throw withUpgradeAdvice(error);
+        }
         this.invalidate(location);
     }
 
@@ -320,7 +314,6 @@ export abstract class Structure extends BackingRegions {
         step: StepOp,
         options: StepOptions,
         isOrdered = needsOrder(step),
-        onWrongType?: () => StepOp,
     ): Promise<StepResult> {
         if (!options.allowWhileClosing) this.access.checkOpen();
         if (
@@ -376,13 +369,6 @@ export abstract class Structure extends BackingRegions {
                     this.invalidateIfMoved(location, error);
                     options = withDeadline(options, defaultMs, run.getStartTime());
                     await (retries ??= new Retries(context, options, defaultMs)).pause(error);
-                    continue;
-                }
-                if (work.refusal === Refusal.TYPE && onWrongType) {
-                    // The replacement keeps the ticket, so that later calls do not overtake it.
-                    step = onWrongType();
-                    onWrongType = undefined;
-                    options = withDeadline(options, defaultMs, run.getStartTime());
                     continue;
                 }
                 if (work.refusal !== Refusal.FULL) throw new StepRefusedError(work.refusal);

@@ -81,8 +81,7 @@ export function encodeInPlace(value: unknown, strict = true): ItemValue {
         : {case: "text", value: checkSize(encodeText(value, "the value", strict))};
 }
 
-/** Converts a stored value to JavaScript. Never fails: malformed text or JSON, which clients up to 0.3 could store, is
- *  returned as a Buffer. */
+/** Converts a stored value to JavaScript. Never fails: malformed text or JSON is returned as a Buffer. */
 export function decode(stored: Stored | undefined): unknown {
     const {value} = stored ?? create(ValueSchema);
     if (value instanceof AsciiValue) return value.case === "text" ? value.text : decodeJSON(value.text);
