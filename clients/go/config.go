@@ -150,7 +150,7 @@ func ReadConfig(path string) (*Config, error) {
 	if errors.As(err, &wrong) && wrong.line > 0 {
 		path = fmt.Sprintf("%s:%d", path, wrong.line)
 	}
-	return nil, &Error{Op: "config", Status: InvalidArgument, Node: -1, Text: reveal(path + ": " + err.Error())}
+	return nil, &Error{Op: "config", Status: InvalidArgument, Node: -1, Text: path + ": " + err.Error() + "; for details, run 'mcomp config check'"}
 }
 
 // besideFile returns what a relative path in a file means, as an absolute one: programs may go to another folder. Nothing lies beside a pipe.

@@ -45,6 +45,8 @@ func wrongAt(line int, format string, args ...any) error {
 	return &mistake{line, fmt.Sprintf(format, args...)}
 }
 
+func syntaxError(line int) error { return wrongAt(line, "invalid syntax, or text that is not UTF-8") }
+
 // A token is a word, a string, or one of the marks = { }. At the end there are tokens without a kind.
 type token struct {
 	kind byte // 'w', '"', or the mark
@@ -63,11 +65,8 @@ func (t token) isSection() bool {
 	return false
 }
 
-// isLeftOut tells whether a value that may be on a later line is missing: next is the next setting or section, or the end of this one.
+// isLeftOut tells whether a value that may be on a later line is missing: next is the next setting or section.
 func isLeftOut(next []token) bool {
-	if !next[0].isValue() {
-		return next[0].kind != 0
-	}
 	if next[0].kind == 'w' && (next[1].kind == '=' || next[1].kind == '{') {
 		return true
 	}
@@ -77,35 +76,14 @@ func isLeftOut(next []token) bool {
 var (
 	blanks  = regexp.MustCompile(`^(?:[ \t\r\n\x{a0}]|#[^\n]*|//[^\n]*|/\*(?s:.*?)\*/)+`)
 	word    = regexp.MustCompile(`^[A-Za-z0-9_.:/%\[\]~@-]+`)
-	quoted  = regexp.MustCompile(`^(?:"(?:[^"\\\r\n]|\\[^\r\n])*"|'(?:[^'\\\r\n]|\\[^\r\n])*')`)
+	quoted  = regexp.MustCompile(`^(?:"(?:[^"\\]|\\["\\])*"|'(?:[^'\\]|\\['\\])*')`)
 	escaped = regexp.MustCompile(`(?s)\\(.)`)
 )
 
 func isControl(r rune) bool { return unicode.IsControl(r) && r != '\t' }
 
-// isInvisible reports whether a character beyond ASCII shows as a blank or not at all.
-func isInvisible(r rune) bool {
-	return r > unicode.MaxASCII && (r == 0x2800 || unicode.In(r, unicode.Z, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point))
-}
-
-// reveal escapes invisible characters, so that a message does not quote a value that looks right.
-func reveal(text string) string {
-	var shown strings.Builder
-	for _, r := range text {
-		if isInvisible(r) {
-			shown.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
-		} else {
-			shown.WriteRune(r)
-		}
-	}
-	return shown.String()
-}
-
 // readTokens takes a text apart. Comments may be in any encoding.
 func readTokens(text string) (tokens []token, err error) {
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
-		return nil, wrongAt(1, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)")
-	}
 	text = strings.TrimPrefix(text, "\ufeff")
 	for line := 1; ; {
 		skip := blanks.FindString(text)
@@ -124,55 +102,15 @@ func readTokens(text string) (tokens []token, err error) {
 			found = text[:1]
 			next = token{text[0], found, line}
 		} else if found == "" {
-			if found = quoted.FindString(text); found == "" {
-				return nil, wrongAt(line, "%s", explain(text))
+			found = quoted.FindString(text)
+			if found == "" || strings.Contains(found, "${") || !utf8.ValidString(found) || strings.IndexFunc(found, isControl) >= 0 {
+				return nil, syntaxError(line)
 			}
-			value, wrong := unquote(found)
-			if wrong != "" {
-				return nil, wrongAt(line, "%s", wrong)
-			}
-			next = token{'"', value, line}
+			next = token{'"', escaped.ReplaceAllString(found[1:len(found)-1], "$1"), line}
 		}
 		tokens = append(tokens, next)
 		text = text[len(found):]
 	}
-}
-
-// unquote returns what a string means, or what is wrong with it.
-func unquote(text string) (value, wrong string) {
-	inside := text[1 : len(text)-1]
-	for _, escape := range escaped.FindAllStringSubmatch(inside, -1) {
-		if escape[1] != `\` && escape[1] != text[:1] {
-			return "", `unknown escape in a string: write \\ for a backslash, and a backslash before the quote that is to stand in it`
-		}
-	}
-	if strings.Contains(inside, "${") {
-		return "", "variables like ${NAME} are not replaced: write the value itself, so that the file means the same on each machine"
-	}
-	if !utf8.ValidString(inside) || strings.IndexFunc(inside, isControl) >= 0 {
-		return "", "a string holds a byte that is not text: write plain UTF-8 text"
-	}
-	return escaped.ReplaceAllString(inside, "$1"), ""
-}
-
-// explain says what is wrong with a text that no token begins with.
-func explain(text string) string {
-	first, size := utf8.DecodeRuneInString(text)
-	switch {
-	case strings.HasPrefix(text, "/*"):
-		return "the comment that begins here is not closed: put */ at its end"
-	case first == '"' || first == '\'':
-		return "string not closed: put a quote at its end, on the same line"
-	case first == 0:
-		return `byte \x00 is not text: if the file is in UTF-16, save it as UTF-8`
-	case first == utf8.RuneError && size == 1 || isControl(first):
-		return fmt.Sprintf(`byte \x%02x is not text: mcomp.cfg is plain UTF-8 text`, text[0])
-	case !unicode.IsPrint(first) || isInvisible(first):
-		return fmt.Sprintf("unexpected character %U, which cannot be seen: remove it, or type a space in its place", first)
-	case strings.ContainsRune("\u2018\u2019\u201a\u201b\u201c\u201d\u201e\u201f\u00ab\u00bb`", first):
-		return fmt.Sprintf(`unexpected character %c: write plain quotes, as in "64MiB"`, first)
-	}
-	return fmt.Sprintf("unexpected character %c: write KEY = VALUE or NAME { ... }, and a value with other characters in quotes", first)
 }
 
 // readSettings checks the grammar of a whole file, and returns what is for clients.
@@ -182,7 +120,7 @@ func readSettings(text string) (settings []setting, err error) {
 		return nil, err
 	}
 	if len(tokens) == 0 {
-		return nil, wrongAt(1, "the file is empty: it needs grid, segment_size, nodes and a section node I { address = \"HOST:PORT\" } for each node")
+		return nil, wrongAt(1, "the file is empty")
 	}
 	section, opened := "", 0 // the section's name and line
 	secure := false          // there was a section security
@@ -192,40 +130,26 @@ func readSettings(text string) (settings []setting, err error) {
 		switch {
 		case name.kind == '}' && opened > 0:
 			section, opened = "", 0
-		case name.kind == '}':
-			err = wrongAt(name.line, "} closes nothing: remove it, or write the NAME { that it belongs to")
-		case name.kind == '"':
-			err = wrongAt(name.line, `a string may only follow "=": write keys and section names without quotes, and one value for each key`)
-		case name.kind != 'w':
-			err = wrongAt(name.line, "unexpected %s: write KEY = VALUE, or NAME { ... }", name.text)
-		case second.kind == '=' && third.line > second.line && isLeftOut(tokens[2:]):
-			err = wrongAt(name.line, "%s has no value: write %s = VALUE", name.text, name.text)
+		case name.kind != 'w', second.kind == '=' && third.line > second.line && isLeftOut(tokens[2:]):
+			err = syntaxError(name.line)
 		case second.kind == '=' && third.isValue():
 			var ours bool
 			if ours, err = isOurs(name, configKeys[strings.Split(section, " ")[0]]); ours {
 				settings = append(settings, setting{strings.TrimSpace(section + " " + name.text), third.text, third.line})
 			}
 			used = 3
-		case second.kind == '=' && third.kind != 0:
-			err = wrongAt(third.line, "unexpected %s: write %s = VALUE", third.text, name.text)
-		case second.kind == '{' || second.isValue() && third.kind == '{':
+		case opened == 0 && (second.kind == '{' || second.isValue() && third.kind == '{'):
 			title := second
 			if used = 2; second.kind != '{' {
 				used = 3
 			}
-			line := tokens[used-1].line
-			if opened > 0 {
-				return nil, wrongAt(line, "a section begins inside the one of line %d: close that with } first (sections do not nest)", opened)
-			}
-			opened = line
-			if section, err = openSection(name, title, line); strings.Contains(section, "node ") || section == "security" && !secure {
-				settings = append(settings, setting{section, "", line})
+			opened = tokens[used-1].line
+			if section, err = openSection(name, title, opened); strings.Contains(section, "node ") || section == "security" && !secure {
+				settings = append(settings, setting{section, "", opened})
 			}
 			secure = secure || section == "security"
-		case second.kind == 0 || second.kind == '=':
-			err = wrongAt(name.line, "the file ends in the middle of a setting: write %s = VALUE", name.text)
 		default:
-			err = wrongAt(name.line, "%s needs a value: write %s = VALUE, or NAME { ... }; a value with spaces needs quotes", name.text, strings.Trim(name.text, "[]:"))
+			err = syntaxError(name.line)
 		}
 		if err != nil {
 			return nil, err
@@ -233,7 +157,7 @@ func readSettings(text string) (settings []setting, err error) {
 		tokens = tokens[used:]
 	}
 	if opened > 0 {
-		return nil, wrongAt(opened, "the section that begins here is not closed: put } at its end")
+		return nil, syntaxError(opened)
 	}
 	return settings, nil
 }

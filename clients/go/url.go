@@ -32,7 +32,6 @@ var (
 	urlStart  = regexp.MustCompile(`^[^/]*://`)
 	urlScheme = regexp.MustCompile(`(?i)mcomp://`)
 	urlOption = regexp.MustCompile(`^([A-Za-z0-9_-]{1,32})=(.+)$`)
-	urlEscape = regexp.MustCompile(`%([0-9A-Fa-f]{2})?`)
 	urlForm   = regexp.MustCompile(`^([0-9]+)(ms|s|min|h)$`)
 	urlUnits  = map[string]time.Duration{"ms": time.Millisecond, "s": time.Second, "min": time.Minute, "h": time.Hour}
 )
@@ -134,12 +133,10 @@ func checkURL(text string) (problem string) {
 	if strings.IndexFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || r == '#' }) >= 0 {
 		return "write spaces, # and characters outside ASCII as percent-encoded UTF-8, such as %20"
 	}
-	for _, escape := range urlEscape.FindAllString(text, -1) {
-		if escape == "%" {
-			return "a % without two hexadecimal digits after it: write % itself as %25"
-		}
+	plain, err := url.PathUnescape(text)
+	if err != nil {
+		return "a % without two hexadecimal digits after it: write % itself as %25"
 	}
-	plain := unescape(text)
 	if !utf8.ValidString(plain) || strings.IndexFunc(plain, func(r rune) bool { return r < ' ' || r >= 0x7f && r < 0xa0 }) >= 0 {
 		return "its percent-encoded bytes are not text: write UTF-8 without control characters"
 	}

@@ -175,7 +175,7 @@ func TestConfigVectors(t *testing.T) {
 			if line := path + ":" + strconv.Itoa(c.Error.Line) + ": "; !strings.Contains(err.Error(), line) {
 				t.Errorf("%s: %v, want line %d", c.Name, err, c.Error.Line)
 			}
-			for _, word := range c.Error.Contains {
+			for _, word := range append(c.Error.Contains, "mcomp config check") {
 				if !strings.Contains(strings.ToLower(err.Error()), strings.ToLower(word)) {
 					t.Errorf("%s: %v, want %q in it", c.Name, err, word)
 				}

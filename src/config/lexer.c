@@ -27,14 +27,6 @@ static void add_problem(struct lexer *lexer, uint32_t line, const char *text)
     problems_add(lexer->problems, line, "%s", text);
 }
 
-/** Reports an error and stops lexing, because the rest of the file would only repeat the same error. */
-static void reject_file(struct lexer *lexer, const char *text)
-{
-    add_problem(lexer, lexer->line, text);
-    lexer->stopped = true;
-    lexer->at = lexer->end;
-}
-
 enum mcomp_status lexer_open(struct lexer *lexer, const char *text, size_t bytes, struct problems *problems,
                              struct err *err)
 {
@@ -47,8 +39,6 @@ enum mcomp_status lexer_open(struct lexer *lexer, const char *text, size_t bytes
     lexer->line_end = bytes > 0 && !memchr(text, '\n', bytes) ? '\r' : '\n';
     if (looking_at(lexer, BYTE_ORDER_MARK))
         lexer->at += strlen(BYTE_ORDER_MARK);
-    else if (looking_at(lexer, "\xff\xfe") || looking_at(lexer, "\xfe\xff"))
-        reject_file(lexer, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)");
     return MCOMP_OK;
 }
 
@@ -97,7 +87,8 @@ static void skip_blanks(struct lexer *lexer)
 
 /* ---- invalid characters ---- */
 
-/** Reports the invalid character at lexer->at (at most once per line) and skips it. */
+/** Reports the invalid character at lexer->at (at most once per line) and skips it. After a byte that is not text it
+ *  stops lexing, because the rest of a file in another encoding would only repeat the same error. */
 static void reject_character(struct lexer *lexer)
 {
     size_t bytes = text_char_bytes(lexer->at, (size_t)(lexer->end - lexer->at));
@@ -105,13 +96,14 @@ static void reject_character(struct lexer *lexer)
     (void)text_decode(lexer->at, (size_t)(lexer->end - lexer->at), &code);
     char shown[16], text[160];
     text_escape(shown, sizeof shown, lexer->at, bytes ? bytes : 1);
-    if (!*lexer->at) {
-        reject_file(lexer, "byte \\x00 is not text: if the file is in UTF-16, save it as UTF-8");
+    if (bytes == 0) {
+        snprintf(text, sizeof text, "byte %s is not text: save the file as plain UTF-8", shown);
+        add_problem(lexer, lexer->line, text);
+        lexer->stopped = true;
+        lexer->at = lexer->end;
         return;
     }
-    if (bytes == 0)
-        snprintf(text, sizeof text, "byte %s is not text: mcomp.cfg is plain UTF-8 text", shown);
-    else if (text_is_invisible(code))
+    if (text_is_invisible(code))
         snprintf(text, sizeof text,
                  "unexpected character U+%04X, which cannot be seen: remove it, or type a space in its place", code);
     else if ((code >= 0x2018 && code <= 0x201f) || code == 0xab || code == 0xbb || code == '`')
@@ -129,7 +121,7 @@ static void reject_character(struct lexer *lexer)
     if (lexer->refused_line != lexer->line)
         add_problem(lexer, lexer->line, text);
     lexer->refused_line = lexer->line;
-    lexer->at += bytes ? bytes : 1;
+    lexer->at += bytes;
 }
 
 /* ---- tokens ---- */

@@ -130,7 +130,7 @@ describe("config.json", () => {
         test(name, async () => {
             const path = join(SOURCE, "test", "compat", "vectors", file);
             if (!client) {
-                await assert.rejects(loadConfig(path), hasStatus("INVALID_ARGUMENT", `${path}:${error.line}: `, ...error.contains));
+                await assert.rejects(loadConfig(path), hasStatus("INVALID_ARGUMENT", `${path}:${error.line}: `, "mcomp config check", ...error.contains));
                 return;
             }
             const config = await loadConfig(path);

@@ -9,7 +9,7 @@ import socket
 from typing import NamedTuple, NoReturn
 from collections.abc import Iterator, Sequence
 
-from .errors import _INVISIBLE, ConfigError, InvalidArgument, unreadable
+from .errors import ConfigError, InvalidArgument, unreadable
 
 PAGE_BYTES = 4096
 MESSAGE_BYTES_MIN, MESSAGE_BYTES_MAX = 4096, 1 << 30
@@ -35,7 +35,7 @@ _LABEL = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?")
 _TOKEN = re.compile(r"""
     (?P<skip> [ \t\r\n]+ | \xc2\xa0 | \#[^\n]* | //[^\n]* | /\*.*?\*/ )
   | (?P<mark> [={}] )
-  | (?P<string> "(?:[^"\\\r\n]|\\[^\r\n])*" | '(?:[^'\\\r\n]|\\[^\r\n])*' )
+  | (?P<string> "(?:[^"\\]|\\["\\])*" | '(?:[^'\\]|\\['\\])*' )
   | (?P<word> (?:(?!/\*)[A-Za-z0-9_\-.:/%\[\]~@])+ )
 """, re.VERBOSE | re.DOTALL)
 _CONTROL = re.compile("[\0-\x08\x0a-\x1f\x7f-\x9f]")
@@ -233,8 +233,8 @@ class Config:
 
     @classmethod
     def load(cls, path: str | os.PathLike[str] | None = None) -> Config:
-        """Read a file, by default ``$MCOMP_CONFIG``, else ``./mcomp.cfg``, else ``/etc/mcomp/mcomp.cfg``. Raises :class:`ConfigError` with file,
-        line and remedy. If the file cannot be read, that is an OSError, too, such as FileNotFoundError."""
+        """Read a file, by default ``$MCOMP_CONFIG``, else ``./mcomp.cfg``, else ``/etc/mcomp/mcomp.cfg``. Raises :class:`ConfigError` with file
+        and line. If the file cannot be read, that is an OSError, too, such as FileNotFoundError."""
         named = os.fspath(path) if path is not None else os.environ.get("MCOMP_CONFIG")
         name = named or (SYSTEM_PATH if not os.path.exists(DEFAULT_PATH) and not _is_missing(SYSTEM_PATH) else DEFAULT_PATH)
         if not named and _is_missing(name):
@@ -282,9 +282,7 @@ class _Token(NamedTuple):
 
 
 def _is_left_out(here: _Token, second: _Token, third: _Token) -> bool:
-    """Whether a value that may be on a later line is missing: here is the next setting or section, or the end of this one."""
-    if here.kind not in ("word", "string"):
-        return True
+    """Whether a value that may be on a later line is missing: here is the next setting or section."""
     if here.kind == "word" and second.kind in ("=", "{"):
         return True
     return here.kind == "word" and here.text in SECTIONS and third.kind == "{" and (second.kind == "string" or (
@@ -299,15 +297,13 @@ class _Reader:
         self.values: dict[tuple[str, str], _Token] = {}  # by section ("", "node 0", "server") and key, those of clients only
         self.nodes: dict[int, tuple[str, int]] = {}  # name and line of each node's section
         self.secure = False  # there is a section security
-        if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-            self.fail(1, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)")
         if b"\n" not in data:
             data = data.replace(b"\r", b"\n")
         self.last_line = data.count(b"\n") + (not data.endswith(b"\n"))
         self.read(list(self.scan(data.removeprefix(b"\xef\xbb\xbf").decode("latin-1"))))
 
-    def fail(self, line: int, text: str) -> NoReturn:
-        raise ConfigError(self.name, line, text)
+    def fail(self, line: int, text: str = "invalid syntax, or text that is not UTF-8") -> NoReturn:
+        raise ConfigError(self.name, line, f"{text}; for details, run 'mcomp config check'")
 
     # ---- grammar ----
 
@@ -316,7 +312,7 @@ class _Reader:
         while at < len(text):
             match = _TOKEN.match(text, at)
             if match is None:
-                self.fail(line, self.explain(text[at:]))
+                self.fail(line)
             found = match[0]
             if match.lastgroup == "string":
                 yield _Token("string", self.unquote(found, line), line)
@@ -326,72 +322,36 @@ class _Reader:
             line += found.count("\n")
 
     def unquote(self, found: str, line: int) -> str:
-        inside = found[1:-1]
-        if any(escape not in ("\\", found[0]) for escape in re.findall(r"\\(.)", inside, re.DOTALL)):
-            self.fail(line, "unknown escape in a string: write \\\\ for a backslash, and a backslash before the quote that is to stand in it")
-        if "${" in inside:
-            self.fail(line, "variables like ${NAME} are not replaced: write the value itself, so that the file means the same on each machine")
         try:
-            value = re.sub(r"\\(.)", r"\1", inside).encode("latin-1").decode("utf-8")
+            value = re.sub(r"\\(.)", r"\1", found[1:-1]).encode("latin-1").decode("utf-8")
         except UnicodeDecodeError:
             value = "\0"
-        if _CONTROL.search(value):
-            self.fail(line, "a string holds a byte that is not text: write plain UTF-8 text")
+        if "${" in found or _CONTROL.search(value):
+            self.fail(line)
         return value
-
-    @staticmethod
-    def explain(rest: str) -> str:
-        """What is wrong with a text that no token begins with."""
-        if rest.startswith("/*"):
-            return "the comment that begins here is not closed: put */ at its end"
-        if rest[0] in "\"'":
-            return "string not closed: put a quote at its end, on the same line"
-        if rest[0] == "\0":
-            return "byte \\x00 is not text: if the file is in UTF-16, save it as UTF-8"
-        character = rest[:4].encode("latin-1").decode("utf-8", "replace")[0]
-        if character == "\ufffd" or _CONTROL.match(character):
-            return f"byte \\x{ord(rest[0]):02x} is not text: mcomp.cfg is plain UTF-8 text"
-        if not character.isprintable() or _INVISIBLE.match(character):
-            return f"unexpected character U+{ord(character):04X}, which cannot be seen: remove it, or type a space in its place"
-        if character in "\u2018\u2019\u201a\u201b\u201c\u201d\u201e\u201f\u00ab\u00bb`":
-            return f'unexpected character {character}: write plain quotes, as in "64MiB"'
-        return f"unexpected character {character}: write KEY = VALUE or NAME {{ ... }}, and a value with other characters in quotes"
 
     def read(self, tokens: list[_Token]) -> None:
         """KEY = VALUE and NAME { ... }."""
         if not tokens:
-            self.fail(1, 'the file is empty: it needs grid, segment_size, nodes and a section node I { address = "HOST:PORT" } for each node')
+            self.fail(1, "the file is empty")
         end, at, section, opened = _Token("", "", 0), 0, "", 0
         while at < len(tokens):
             name, second, third = (tokens[at:at + 3] + [end, end])[:3]
             if name.kind == "}" and opened:
                 section, opened, at = "", 0, at + 1
-            elif name.kind == "}":
-                self.fail(name.line, "} closes nothing: remove it, or write the NAME { that it belongs to")
-            elif name.kind == "string":
-                self.fail(name.line, 'a string may only follow "=": write keys and section names without quotes, and one value for each key')
-            elif name.kind != "word":
-                self.fail(name.line, f"unexpected {name.text}: write KEY = VALUE, or NAME {{ ... }}")
-            elif second.kind == "=" and third.line > second.line and _is_left_out(third, *(tokens[at + 3:at + 5] + [end, end])[:2]):
-                self.fail(name.line, f"{name.text} has no value: write {name.text} = VALUE")
+            elif name.kind != "word" or (second.kind == "=" and third.line > second.line and _is_left_out(third, *(tokens[at + 3:at + 5] + [end, end])[:2])):
+                self.fail(name.line)
             elif second.kind == "=" and third.kind in ("word", "string"):
                 self.take(section, name, third)
                 at += 3
-            elif second.kind == "=" and third.kind:
-                self.fail(third.line, f"unexpected {third.text}: write {name.text} = VALUE")
-            elif second.kind == "{" or (second.kind in ("word", "string") and third.kind == "{"):
+            elif not opened and (second.kind == "{" or (second.kind in ("word", "string") and third.kind == "{")):
                 opening = second if second.kind == "{" else third
-                if opened:
-                    self.fail(opening.line, f"a section begins inside the one of line {opened}: close that with }} first (sections do not nest)")
                 section, opened = self.open(name, second if second is not opening else None, opening.line), opening.line
                 at += 2 if second is opening else 3
-            elif second.kind in ("", "="):
-                self.fail(name.line, f"the file ends in the middle of a setting: write {name.text} = VALUE")
             else:
-                self.fail(name.line, f"{name.text} needs a value: write {name.text.strip('[]:')} = VALUE, or NAME {{ ... }}; a value with spaces "
-                          "needs quotes")
+                self.fail(name.line)
         if opened:
-            self.fail(opened, "the section that begins here is not closed: put } at its end")
+            self.fail(opened)
 
     # ---- names ----
 

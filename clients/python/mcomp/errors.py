@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import enum
 import errno
-import re
 from typing import Any, NamedTuple, Optional
 from collections.abc import Sequence
 
@@ -234,23 +233,13 @@ class Conflict(Aborted):
     """Other transactions, or a snapshot, were in the way at each attempt; nothing was changed."""
 
 
-_INVISIBLE = re.compile(r"[\u00a0\u00ad\u034f\u061c\u115f\u1160\u1680\u17b4\u17b5\u180b-\u180f\u2000-\u200f\u2028-\u202f\u205f-\u206f"
-                        r"\u2800\u3000\u3164\ufe00-\ufe0f\ufeff\uffa0"
-                        r"\ufff0-\ufffb\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0000-\U000e0fff]")
-
-
-def _reveal(text: str) -> str:
-    """Escapes the characters that show as a blank or not at all, so that a message does not quote a value that looks right."""
-    return _INVISIBLE.sub(lambda found: f"\\u{ord(found[0]):04x}" if ord(found[0]) <= 0xffff else f"\\U{ord(found[0]):08x}", text)
-
-
 class ConfigError(Error, ValueError):
     """Something in mcomp.cfg is wrong."""
 
     status = Status.INVALID_ARGUMENT
 
     def __init__(self, file: str, line: int | None, text: str) -> None:
-        super().__init__(_reveal(f"{file}:{line}: {text}" if line else f"{file}: {text}"))
+        super().__init__(f"{file}:{line}: {text}" if line else f"{file}: {text}")
         self.file = file  #: path as it was given or found
         self.line = line  #: counted from 1; None when the file as a whole is to blame
 

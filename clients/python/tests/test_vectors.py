@@ -204,7 +204,7 @@ class Configurations(unittest.TestCase):
                     with self.assertRaises(mcomp.ConfigError) as caught:
                         mcomp.Config.load(path)
                     self.assertEqual(caught.exception.line, case["error"]["line"])
-                    for word in case["error"]["contains"]:
+                    for word in [*case["error"]["contains"], "mcomp config check"]:
                         self.assertIn(word.lower(), str(caught.exception).lower())
 
     def test_without_a_file(self):

@@ -112,7 +112,7 @@ class Parts(unittest.TestCase):
         self.assertEqual(str(told["server"]["max_message"]), wanted.get("max_message", str(told["server"]["max_message"])))
 
     def check_problems(self, wanted, text):
-        for word in wanted["contains"]:
+        for word in wanted["contains"] + wanted.get("details", []):
             self.assertIn(word.lower(), text)
         if "line" in wanted:
             self.assertIn(f".cfg:{wanted['line']}:", text)

@@ -403,7 +403,7 @@ static void strings_and_characters(void **state)
         {"include(\"/etc/passwd\")", {{1, "unexpected character ("}}},
         {"nodes = 1 *\n\n*(*\nnodes = 1",
          {{1, "unexpected character *"}, {3, "unexpected character *"}, {4, "nodes is given twice"}}},
-        {"grid = \x01g\r\n\f", {{1, "byte \\x01 is not text"}, {2, "byte \\x0c is not text"}}},
+        {"grid = \x01g\r\n\f", {{1, "byte \\x01 is not text"}}},
         {"grid = \xe2\x82\xac", {{1, "unexpected character \xe2\x82\xac"}}},
         {"grid = \xe2\x80\x9cg\xe2\x80\x9d", {{1, "unexpected character \xe2\x80\x9c|plain quotes"}}},
         {"grid =\xe2\x80\x8bg", {{1, "unexpected character U+200B|cannot be seen"}}},
@@ -421,11 +421,11 @@ static void hostile_bytes(void **state)
     (void)state;
     static const struct wrong nul = {"", {{1, "byte \\x00 is not text"}}};
     check("grid = g\0nodes = 1", 18, &nul);
-    /* What follows a NUL is UTF-16, as a rule, and would be told wrong again and again. */
-    static const struct wrong utf16 = {"", {{1, "the file is in UTF-16|save it as UTF-8"}}}, no_mark = {"", {{1, "byte \\x00|UTF-16|save it as UTF-8"}}};
-    check("\xff\xfeg\0r\0i\0d\0\n\0g\0", 14, &utf16);
-    check("\xfe\xff\0g\0r\0i\0d\0\n\0g", 14, &utf16);
-    check("n\0o\0d\0e\0 \0{\0\n\0}\0", 16, &no_mark);
+    /* A file in another encoding gets one message. */
+    static const struct wrong little = {"", {{1, "byte \\xff is not text|UTF-8"}}}, big = {"", {{1, "byte \\xfe is not text|UTF-8"}}};
+    check("\xff\xfeg\0r\0i\0d\0\n\0g\0", 14, &little);
+    check("\xfe\xff\0g\0r\0i\0d\0\n\0g", 14, &big);
+    check("n\0o\0d\0e\0 \0{\0\n\0}\0", 16, &nul);
     static const struct wrong late_nul = {"", {{5, "byte \\x00 is not text"}}};
     check(SOUND "\0", sizeof SOUND, &late_nul);
     /* As deep, as long and as many as 1 MiB holds. */

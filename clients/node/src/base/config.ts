@@ -66,7 +66,7 @@ const SECTIONS = ["node", "added_node", "server", "snapshot", "oplog", "security
 
 /** What is wrong, and on which line. */
 class Mistake extends Error {
-    constructor(readonly line: number, text: string) {
+    constructor(readonly line: number, text = "invalid syntax, or text that is not UTF-8") {
         super(text);
     }
 }
@@ -81,26 +81,9 @@ interface Token {
 
 // Each character is a byte of the file, so that comments may be in any encoding. "\xC2\xA0" is a no-break space.
 const BLANKS = /(?:[ \t\r\n]|\xC2\xA0|#[^\n]*|\/\/[^\n]*|\/\*[^]*?\*\/)+/y;
-const STRING = /"(?:[^"\\\r\n]|\\[^\r\n])*"|'(?:[^'\\\r\n]|\\[^\r\n])*'/y;
+const STRING = /"(?:[^"\\]|\\["\\])*"|'(?:[^'\\]|\\['\\])*'/y;
 const WORD = /(?:(?!\/\*)[A-Za-z0-9_\-.:/%[\]~@])+/y;
 const CONTROL = /[\0-\x08\x0A-\x1F\x7F-\x9F]/;
-const INVISIBLE = /(?! )[\p{Z}\p{Cf}\p{Default_Ignorable_Code_Point}\u2800]/gu;
-
-/** Escapes the characters that show as a blank or not at all, so that a message does not quote a value that looks right. */
-function reveal(text: string): string {
-    return text.replace(INVISIBLE, (character) => {
-        const digits = character.codePointAt(0)!.toString(16);
-        return digits.length > 4 ? `\\U${digits.padStart(8, "0")}` : `\\u${digits.padStart(4, "0")}`;
-    });
-}
-
-function decode(bytes: string): string | undefined {
-    try {
-        return new TextDecoder("utf-8", {fatal: true, ignoreBOM: true}).decode(Buffer.from(bytes, "latin1"));
-    } catch {
-        return undefined;
-    }
-}
 
 function scan(text: string): Token[] {
     const tokens: Token[] = [];
@@ -123,41 +106,17 @@ function scan(text: string): Token[] {
         }
         const string = take(STRING), word = string ? undefined : take(WORD);
         if (!string && !word)
-            throw new Mistake(line, explain(text.slice(at, at + 4)));
+            throw new Mistake(line);
         tokens.push(string ? {kind: "string", text: unquote(string, line), line} : {kind: "word", text: word!, line});
     }
     return tokens;
 }
 
 function unquote(string: string, line: number): string {
-    const inside = string.slice(1, -1), escapes = inside.match(/\\[^]/g) ?? [];
-    if (escapes.some((escape) => escape[1] !== "\\" && escape[1] !== string[0]))
-        throw new Mistake(line, "unknown escape in a string: write \\\\ for a backslash, and a backslash before the quote that is to stand in it");
-    if (inside.includes("${"))
-        throw new Mistake(line, "variables like ${NAME} are not replaced: write the value itself, so that the file means the same on each machine");
-    const value = decode(inside.replace(/\\([^])/g, "$1"));
-    if (value === undefined || CONTROL.test(value))
-        throw new Mistake(line, "a string holds a byte that is not text: write plain UTF-8 text");
+    const bytes = Buffer.from(string.slice(1, -1).replace(/\\([^])/g, "$1"), "latin1"), value = bytes.toString();
+    if (string.includes("${") || !bytes.equals(Buffer.from(value)) || CONTROL.test(value))
+        throw new Mistake(line);
     return value;
-}
-
-/** What is wrong with a text that no token begins with. */
-function explain(text: string): string {
-    if (text.startsWith("/*"))
-        return "the comment that begins here is not closed: put */ at its end";
-    if (text[0] === '"' || text[0] === "'")
-        return "string not closed: put a quote at its end, on the same line";
-    if (text[0] === "\0")
-        return "byte \\x00 is not text: if the file is in UTF-16, save it as UTF-8";
-    const character = [1, 2, 3, 4].map((bytes) => decode(text.slice(0, bytes))).find((one) => one !== undefined);
-    if (!character || CONTROL.test(character))
-        return `byte \\x${text.charCodeAt(0).toString(16).padStart(2, "0")} is not text: mcomp.cfg is plain UTF-8 text`;
-    if (/[\p{C}\p{Z}]/u.test(character) || reveal(character) !== character)
-        return `unexpected character U+${character.codePointAt(0)!.toString(16).toUpperCase().padStart(4, "0")}, which cannot be seen: `
-            + "remove it, or type a space in its place";
-    if (/[\u2018-\u201F\u00AB\u00BB`]/.test(character))
-        return `unexpected character ${character}: write plain quotes, as in "64MiB"`;
-    return `unexpected character ${character}: write KEY = VALUE or NAME { ... }, and a value with other characters in quotes`;
 }
 
 interface Setting {
@@ -204,9 +163,9 @@ const isValue = (token: Token | undefined): token is Token => token?.kind === "w
 
 const isSection = (token: Token): boolean => token.kind === "word" && SECTIONS.includes(token.text);
 
-/** Whether a value that may be on a later line is missing: here is the next setting or section, or the end of this one. */
+/** Whether a value that may be on a later line is missing: here is the next setting or section. */
 function isLeftOut(here: Token, second: Token | undefined, third: Token | undefined): boolean {
-    if (!isValue(here) || (here.kind === "word" && (second?.kind === "=" || second?.kind === "{")))
+    if (here.kind === "word" && (second?.kind === "=" || second?.kind === "{"))
         return true;
     return isSection(here) && isValue(second) && !isSection(second) && third?.kind === "{";
 }
@@ -214,7 +173,7 @@ function isLeftOut(here: Token, second: Token | undefined, third: Token | undefi
 function readSettings(text: string): Settings {
     const settings: Settings = new Map(), tokens = scan(text);
     if (tokens.length === 0)
-        throw new Mistake(1, 'the file is empty: it needs grid, segment_size, nodes and a section node I { address = "HOST:PORT" } for each node');
+        throw new Mistake(1, "the file is empty");
     let section = "", opened = 0; // name and line
     for (let i = 0; i < tokens.length;) {
         const name = tokens[i]!, second = tokens[i + 1], third = tokens[i + 2];
@@ -223,35 +182,22 @@ function readSettings(text: string): Settings {
             section = "";
             opened = 0;
             i++;
-        } else if (name.kind === "}") {
-            throw new Mistake(name.line, "} closes nothing: remove it, or write the NAME { that it belongs to");
-        } else if (name.kind === "string") {
-            throw new Mistake(name.line, 'a string may only follow "=": write keys and section names without quotes, and one value for each key');
-        } else if (name.kind !== "word") {
-            throw new Mistake(name.line, `unexpected ${name.text}: write KEY = VALUE, or NAME { ... }`);
-        } else if (second?.kind === "=" && third && third.line > second.line && isLeftOut(third, tokens[i + 3], tokens[i + 4])) {
-            throw new Mistake(name.line, `${name.text} has no value: write ${name.text} = VALUE`);
+        } else if (name.kind !== "word" || (second?.kind === "=" && third && third.line > second.line && isLeftOut(third, tokens[i + 3], tokens[i + 4]))) {
+            throw new Mistake(name.line);
         } else if (second?.kind === "=" && isValue(third)) {
             if (isOurs(name, OURS.get(section.split(" ")[0]!) ?? []))
                 add(settings, `${section} ${name.text}`.trim(), third.text, third.line);
             i += 3;
-        } else if (second?.kind === "=" && third) {
-            throw new Mistake(third.line, `unexpected ${third.text}: write ${name.text} = VALUE`);
-        } else if (opening) {
-            if (opened)
-                throw new Mistake(opening.line, `a section begins inside the one of line ${opened}: close that with } first (sections do not nest)`);
+        } else if (opening && !opened) {
             section = openSection(settings, name, opening === third ? second : undefined, opening.line);
             opened = opening.line;
             i += opening === third ? 3 : 2;
-        } else if (!second || second.kind === "=") {
-            throw new Mistake(name.line, `the file ends in the middle of a setting: write ${name.text} = VALUE`);
         } else {
-            throw new Mistake(name.line, `${name.text} needs a value: write ${name.text.replace(/^\[|[\]:]+$/g, "")} = VALUE, or NAME { ... }; `
-                + "a value with spaces needs quotes");
+            throw new Mistake(name.line);
         }
     }
     if (opened)
-        throw new Mistake(opened, "the section that begins here is not closed: put } at its end");
+        throw new Mistake(opened);
     return settings;
 }
 
@@ -404,18 +350,16 @@ function interpret(settings: Settings, lines: number, file: string): GridConfig 
 }
 
 /** Read the text of a configuration file, or its bytes. `file`: its name, for errors. What concerns the servers alone is ignored, whatever it is.
- *  Errors: McompError INVALID_ARGUMENT, with file, line and remedy of the first mistake. */
+ *  Errors: McompError INVALID_ARGUMENT, with file and line of the first mistake. */
 export function parseConfig(text: string | Uint8Array, file = "mcomp.cfg"): GridConfig {
     let bytes = Buffer.from(text as string).toString("latin1");
     try {
-        if (/^(?:\xFF\xFE|\xFE\xFF)/.test(bytes))
-            throw new Mistake(1, "the file is in UTF-16: save it as UTF-8 (in Notepad: Save As, Encoding: UTF-8)");
         if (!bytes.includes("\n"))
             bytes = bytes.replace(/\r/g, "\n"); // lines as old Macs end them
         return interpret(readSettings(bytes), bytes.replace(/\n$/, "").split("\n").length, file);
     } catch (error) {
         if (error instanceof Mistake)
-            throw new McompError({status: "INVALID_ARGUMENT", text: reveal(`${file}:${error.line}: ${error.message}`)});
+            throw new McompError({status: "INVALID_ARGUMENT", text: `${file}:${error.line}: ${error.message}; for details, run 'mcomp config check'`});
         throw error;
     }
 }

@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import re
 from typing import Any, NamedTuple, NoReturn, Union
+from urllib.parse import unquote
 
 from ..config import _NAME, NODES_MAX, PATH_BYTES_MAX, parse_endpoint
 from ..errors import FailedPrecondition, InvalidArgument
@@ -77,10 +78,6 @@ def _fail(text: str) -> NoReturn:
     raise InvalidArgument(text)
 
 
-def _decode(text: str) -> str:
-    return re.sub(b"%(..)", lambda match: bytes.fromhex(match[1].decode()), text.encode()).decode()
-
-
 def _check_text(text: str) -> None:
     if "@" in text:
         _fail(
@@ -91,7 +88,7 @@ def _check_text(text: str) -> None:
     if re.search("%(?![0-9A-Fa-f]{2})", text):
         _fail("a % without two hexadecimal digits after it: write % itself as %25")
     try:
-        decoded = _decode(text)
+        decoded = unquote(text, errors="strict")
     except UnicodeDecodeError:
         decoded = "\0"
     if re.search("[\0-\x1f\x7f-\x9f]", decoded):
@@ -131,7 +128,7 @@ def _parse(text: str) -> Url:
     _check_text(text)
     front, _, rest = text.partition("?")
     hosts, _, grid = front.partition("/")
-    addresses, grid = _parse_addresses(_decode(hosts)), _decode(grid.removesuffix("/") or grid)
+    addresses, grid = _parse_addresses(unquote(hosts)), unquote(grid.removesuffix("/") or grid)
     if grid and not _NAME.fullmatch(grid):
         _fail("the part after / is not the name of a grid: write 1 to 64 of A-Z a-z 0-9 . _ -, without a dot in front")
     options: dict[str, Any] = {}
@@ -144,7 +141,7 @@ def _parse(text: str) -> Url:
             _fail(f'unknown option "{name}": {_suggest_option(name)}')
         if name in options:
             _fail(f"{name} is given twice")
-        options[name] = _parse_value(name, _decode(match[2]))
+        options[name] = _parse_value(name, unquote(match[2]))
     if ("cert" in options) != ("key" in options):
         _fail("cert and key belong together: give both")
     if "cert" in options and "ca" not in options:
@@ -164,23 +161,11 @@ def _parse_value(name: str, text: str) -> str | float:
     return text
 
 
-def _edit_distance(a: str, b: str) -> int:
-    """Returns the edit distance between a and b, counting insertions, deletions, substitutions and transpositions."""
-    rows = [list(range(len(b) + 1))]
-    for i, letter in enumerate(a, 1):
-        row = [i]
-        for j, other in enumerate(b, 1):
-            row.append(min(rows[-1][j - 1] + (letter != other), rows[-1][j] + 1, row[-1] + 1))
-            if i > 1 and j > 1 and (letter, a[i - 2]) == (b[j - 2], other):
-                row[j] = min(row[j], rows[-2][j - 2] + 1)
-        rows.append(row)
-    return rows[-1][-1]
-
-
 def _suggest_option(name: str) -> str:
     """Returns a hint for an unknown option: the closest known name if it is similar enough, or else the list of
     options."""
-    nearest = min(_OPTIONS, key=lambda known: _edit_distance(name, known))
-    if _edit_distance(name, nearest) <= max(1, (len(name) + 2) // 3):
-        return f"did you mean {nearest}?"
+    import difflib  # imported lazily, since it is slow to load
+
+    if near := difflib.get_close_matches(name, _OPTIONS, 1, cutoff=0.5):
+        return f"did you mean {near[0]}?"
     return f"write {', '.join(_OPTIONS[:-1])} or {_OPTIONS[-1]}"
