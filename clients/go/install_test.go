@@ -161,40 +161,19 @@ func (p *project) useSecuredGrid(goMod string) {
 	}
 }
 
-// Programs that import the module as "mcomp", including its message packages, still build and run.
+// A program can import the module as "mcomp".
 func TestOldPath(t *testing.T) {
 	here, _ := os.Getwd()
-	replace := "replace mcomp => " + here + "\n"
 	p := newProject(t)
-	p.module("library", "require mcomp v0.1.0\n"+replace, `package library
+	p.module("program", "require mcomp v0.1.0\nreplace mcomp => "+here+"\n", `package main
 
-import (
-	"mcomp"
-	"mcomp/mcomppb"
-	"mcomp/snapshotpb"
-)
+import "mcomp"
 
-type Lock struct{ Grid *mcomp.Grid }
-
-func Describe(status *mcomppb.StatusResult, header *snapshotpb.Header) (string, uint32) { return status.Grid, header.GetNodes() }
+func main() { print(mcomp.NotFound.Error()) }
 `)
-	p.check("library")
-	code, err := os.ReadFile("testdata/old.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.module("program", "require (\nmcomp v0.1.0\nexample.com/library v0.0.0\n)\nreplace example.com/library => ../library\n"+replace, string(code))
 	p.check("program")
-	modes := []string{"mod"}
-	if !testing.Short() {
-		p.run("program", "go", "mod", "vendor")
-		modes = append(modes, "vendor")
-	}
-	for _, mode := range modes {
-		out := p.run("program", "go", "run", unoptimized, "-mod="+mode, ".", here+"/../../test/compat/golden/snapshot-v1.mcsnap")
-		if out != "all is well\n" {
-			t.Error(out)
-		}
+	if out := p.run("program", "go", "run", unoptimized, "."); out != "NOT_FOUND" {
+		t.Error(out)
 	}
 }
 

@@ -3,9 +3,9 @@
 // Command generate makes the messages of the protocol from proto/*.proto, with protoc. It is run in the module's folder, and writes there or, if it has an
 // argument, to that folder.
 //
-// The package of the client imports no other one of its module, so that it can be built under any path: see _mcomp/README.md. All messages are its own there.
+// The package of the client imports no other one of its module, so that it can be built under any path. All messages are its own there.
 // What its users get to see, such as StatusResult, has names for them in shown.pb.go, with the fields in the comments, so that go doc shows these and not the
-// methods of generated code. The packages in _mcomp are frozen, and not written.
+// methods of generated code.
 package main
 
 import (
