@@ -54,7 +54,10 @@ export function sendOpen(
     return access
         .regions(options)
         .open(entry)
-        .runTransaction([{address, length: Number(length)}], callOptions(options), (guarded) =>
-            access.request(nodeOf(access.context, address), op, "openPart", guarded) as Promise<OpenPartResult>,
+        .runTransaction(
+            [{address, length: Number(length)}],
+            callOptions(options),
+            (guarded) =>
+                access.request(nodeOf(access.context, address), op, "openPart", guarded) as Promise<OpenPartResult>,
         );
 }

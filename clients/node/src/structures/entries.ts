@@ -6,12 +6,7 @@ import {fail, hasStatus} from "../base/errors.js";
 import {storedBody} from "../base/names.js";
 import type {CallOptions} from "../conn/call.js";
 import {withExplicitDeadline} from "../conn/retries.js";
-import {
-    DictClearSchema,
-    DictRemoveSchema,
-    type DictScanResult,
-    type OpenPartResult,
-} from "../gen/mcomp_pb.js";
+import {DictClearSchema, DictRemoveSchema, type DictScanResult, type OpenPartResult} from "../gen/mcomp_pb.js";
 import type {HashRange} from "../regions/directory.js";
 import type {GridAccess} from "./access.js";
 import type {DictionaryOptions} from "./dictionary.js";

@@ -103,12 +103,7 @@ export function regroup(sources: readonly Source[]): void {
     for (const source of sources) {
         const {store} = source,
             location = store.cachedLocation(0);
-        if (
-            !location ||
-            source.isDown ||
-            source.needsTake ||
-            store.context !== sources[0]!.store.context
-        ) {
+        if (!location || source.isDown || source.needsTake || store.context !== sources[0]!.store.context) {
             source.group = undefined;
             continue;
         }

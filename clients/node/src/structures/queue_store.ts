@@ -14,7 +14,6 @@ import {
     type JobGet,
     type JobGetResult,
     JobKeepSchema,
-    JobPhase,
     JobPutUniqueSchema,
     JobRetrySchema,
     type JobScanResult,

@@ -66,9 +66,7 @@ export function collectGroup(first: Ticket, maxMessage: number): Ticket[] {
 export function selectBatch(steps: readonly StepOp[], start: number): StepOp[] {
     const batch = steps.slice(start, start + STEPS_MAX);
     let bytes = 0;
-    const end = batch.findIndex(
-        (step) => (bytes += valueBytes(step)) > BATCH_BYTES,
-    );
+    const end = batch.findIndex((step) => (bytes += valueBytes(step)) > BATCH_BYTES);
     return end < 0 ? batch : batch.slice(0, Math.max(end, 1));
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Base class of dictionaries, queues and logs: sends queries and single-step transactions.
 import {now} from "../base/context.js";
-import {fail, hasStatus, McompError, type Outcome, type RangeOutcome, withUpgradeAdvice} from "../base/errors.js";
+import {fail, hasStatus, type Outcome, type RangeOutcome, withUpgradeAdvice} from "../base/errors.js";
 import {operationName} from "../base/hooks.js";
 import type {NearCache} from "../base/near_cache.js";
 import {Admission} from "../conn/admission.js";
@@ -310,11 +310,7 @@ export abstract class Structure extends BackingRegions {
 
     /** Executes one step as a transaction. Grows the structure if it is full. `isOrdered` must be false if the caller
      *  has locked the key in `order`. Errors: StepRefusedError; MissingError for a step that needs an existing job. */
-    async step(
-        step: StepOp,
-        options: StepOptions,
-        isOrdered = needsOrder(step),
-    ): Promise<StepResult> {
+    async step(step: StepOp, options: StepOptions, isOrdered = needsOrder(step)): Promise<StepResult> {
         if (!options.allowWhileClosing) this.access.checkOpen();
         if (
             step.case === "dictPut" ||
