@@ -25,6 +25,9 @@ UPGRADE_STEPS = [
     # These create the regions of structures themselves.
     ("(?!names_)", r'\.CreateRegion(?=\([\w()]+, NewRegion\{Name: "dict[-/])', ".createWithAnyName"),
     ("dict_sharded_|step_items_", r"\bg\.CreateRegion\(", "g.createWithAnyName("),
+    # These use the client's own allocator.
+    ("regions_", r"(?s) else if c\.Taken != nil \{.*?\n\t\t\}", ""),
+    ("names_", r'(?s)\tt\.Run\("the client takes over from an older server".*?\n\t\}\)\n', ""),
 ]
 
 

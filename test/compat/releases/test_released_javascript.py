@@ -44,6 +44,9 @@ UPGRADE_STEPS = [
     ("locks", r'grid!\.lock\("some\+4"\),', ""),  # a name now
     ("", r"repeat\(\(1 << 20\) \+ 1\)", "repeat((16 << 20) + 1)"),  # the first is not too long now
     ("dictionary", r"(3, \{perMs: 1e9)\}", r"\1, strict: false}"),
+    # These use the client's own allocator.
+    ("regions", r"if \(vector\.taken\)", "if (false)"),
+    ("names", r"Directory\.create\((1n << 20n, 1n << 20n)", r"new Directory(\1, 16"),
     # These create the regions of structures themselves, or erase them.
     ("(?!names)", r'grid\.createRegion\((?="dict/)', CREATE_ANY_REGION),
     ("dictionary", r"grid\.createRegion\((?=first|second|name)", CREATE_ANY_REGION),
