@@ -78,6 +78,11 @@ func TestCertificateRenewal(t *testing.T) {
 	}
 	replace(".crt")
 	expect("with a new certificate and the old key", "mcomp://fake/user/ana")
+	for key, want := range map[string]string{own + ".key": "belongs to another certificate", own + ".crt": "no private key"} {
+		if _, fail := (&identity{cert: own + ".crt", key: key}).loadPair(); fail == nil || !strings.Contains(fail.Text, want) {
+			t.Errorf("%s: %v, want %q", key, fail, want)
+		}
+	}
 	replace(".key")
 	expect("with both", "mcomp://fake/user/bo")
 }
