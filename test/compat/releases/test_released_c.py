@@ -42,12 +42,12 @@ def build_programs(tree: Path) -> Path:
 class C(ReleasedTests, unittest.TestCase):
     sample = "test_dict_library test_log_library"
 
-    def check(self, release: str, *files: str) -> None:
-        tree = checkout(self, release)
+    def check(self, *files: str) -> None:
+        tree = checkout(self)
         build = build_programs(tree)
         for path in find(tree, tuple(f"{name}.py" for name in files) or TESTS):
             source = path.read_text(encoding="utf-8")
-            for name in excluded("c", release):
+            for name in excluded("c"):
                 module, test = name.split(".")
                 if module == path.stem:  # a method, or one of the cases that a method passes to its program
                     source = source.replace(f"def {test}(", f"def _{test}(")

@@ -44,8 +44,8 @@ def without_functions(source: str, names: list[str]) -> str:
 class Go(ReleasedTests, unittest.TestCase):
     sample = "dict lock regions worker"
 
-    def check(self, release: str, *files: str) -> None:
-        tree = checkout(self, release)
+    def check(self, *files: str) -> None:
+        tree = checkout(self)
         package = tree / "clients" / "go"
         tests = {path: path.read_text(encoding="utf-8") for path in package.rglob("*_test.go")}
         shutil.rmtree(package)
@@ -54,7 +54,7 @@ class Go(ReleasedTests, unittest.TestCase):
             renamed = re.sub(
                 "|".join(RENAMED), lambda match: RENAMED[match[0]], upgrade_source(path, source, UPGRADE_STEPS)
             )
-            path.write_text(without_functions(renamed, excluded("go", release)), encoding="utf-8")
+            path.write_text(without_functions(renamed, excluded("go")), encoding="utf-8")
         selection = [".", "./examples", "./otelmcomp"]
         if files:
             names = re.findall(r"(?m)^func (Test\w+)", "".join(tests[package / f"{name}_test.go"] for name in files))

@@ -13,30 +13,6 @@ from released_tests import BUILD, TOP, ReleasedTests, checkout, excluded, run, u
 from lib import case
 
 BUILT = BUILD / "clients" / "node" / "clients" / "node"
-# Private modules and names of 0.3, with which its tests set up a situation.
-MOVED = {"jobs": "queue_store", "portable": "platform", "turns": "line_locks"}
-NOW_ACCEPTED = r"await assert\.rejects.*/in their order/\);"  # demands an error for a call that now works
-RENAMED = {
-    r"\bJobs\b": "QueueStore",
-    r'\["access"\]\(\)\.ask': '["access"]().request',
-    r'\["steps"\]': '["store"]',
-    r"steps\.keep\b": "steps.renew",
-    r"Directory\.of\b": "Directory.fromHeader",
-    r"directory\.choose\b": "directory.findSpace",
-    r"entry\.place\b": "entry.slot",
-    r"new Restore\(file, ([^,]+),": r"new Restore(file, \1, \1.nodes.length,",
-    r"\bisName\b": "isValidName",
-    r"\{Part\}": "{WatchPart as Part}",
-    r"\bfindType\b": "canonicalType",
-    r"lease, delayMs, unused,": "lease, how,",
-    r"\bfolderOf\b": "directoryOf",
-    r"\broomyFolder\b": "largeTempDirectory",
-    r"\bdecodeAnswer\b": "decodeDictResponse",
-    # the wording of errors
-    "room for only 0": "space for only 0",
-    r"(server of node 0 is of an earlier release\.\*upgrade) it": r"\1",
-}
-
 CREATE_ANY_REGION = "((name, spec) => grid.names({}).create(name, spec))("
 UPGRADE_STEPS = [
     ("", r"\.lock\((?=\d|MIB\b|lock\.address|(target|place), \{leaseMs: 30000)", ".lockAt("),
@@ -58,31 +34,23 @@ UPGRADE_STEPS = [
 ]
 
 
-def with_current_names(source: str) -> str:
-    """Replaces the private names of 0.3, which had all its modules in one directory."""
-    paths = {path.stem: path.relative_to(BUILT).with_suffix(".js") for path in BUILT.glob("src/*/*.ts")}
-    for old, new in RENAMED.items():
-        source = re.sub(old, new, source)
-    return re.sub(r"src/(\w+)\.js", lambda match: str(paths.get(MOVED.get(match[1], match[1]), match[0])), source)
-
-
 class JavaScript(ReleasedTests, unittest.TestCase):
     sample = "dictionary locks regions worker"
 
-    def check(self, release: str, *files: str) -> None:
-        tree = checkout(self, release)
+    def check(self, *files: str) -> None:
+        tree = checkout(self)
         run(TOP, ".", "clients/node/test/run", "--build")
         package = tree / "clients" / "node"
         shutil.copytree(BUILT / "dist", package / "dist", ignore=shutil.ignore_patterns("test"))
         shutil.copy(BUILT / "package.json", package)
         (package / "node_modules").symlink_to(BUILT / "node_modules")
-        names = excluded("javascript", release)
+        names = excluded("javascript")
         sources = [path for path in package.glob("test/*.ts") if path.name not in names]
         for path in sources:
-            source = re.sub(NOW_ACCEPTED, "", upgrade_source(path, path.read_text(encoding="utf-8"), UPGRADE_STEPS))
+            source = upgrade_source(path, path.read_text(encoding="utf-8"), UPGRADE_STEPS)
             for name in names:
                 source = re.sub(rf'\b(t\.)?test\((?=\s*["`]{re.escape(name)})', "test.skip(", source)
-            path.write_text(with_current_names(source) if release == "0.3" else source, encoding="utf-8")
+            path.write_text(source, encoding="utf-8")
         # esbuild checks no types, so a private name that is gone fails only the tests that use it.
         options = ["--format=cjs", "--target=es2022", "--log-level=error", "--outdir=dist/test"]
         run(tree, "clients/node", "node_modules/.bin/esbuild", *options, *sources)

@@ -14,18 +14,6 @@ NEW_STEPS = {"dict_put_keep_expiry", "dict_add_if_present", "dict_clear", "job_p
 NEW_FIELDS = {"dict_scan": ("prefix",), "job_scan": ("only_failed", "limit")}
 
 
-def as_seen_by_release_0_3(body):
-    """Removes from a request what a server of that release does not know."""
-    request = wire.decode("Request", body)
-    steps = request.get("execute_steps", {}).get("items", {}).get("steps", ())
-    if NEW_REQUESTS & request.keys() or any(NEW_STEPS & step.keys() for step in steps):
-        return wire.encode("Request", {"id": request["id"]})
-    for name in NEW_FIELDS.keys() & request.keys():
-        request[name] = {field: value for field, value in request[name].items() if field not in NEW_FIELDS[name]}
-        body = wire.encode("Request", request)
-    return body
-
-
 class Batches(LibraryCase):
     def test_a_batch_grows_and_splits_the_dictionary(self):
         for local in ("yes", "no"):
