@@ -166,7 +166,7 @@ static bool set_path(struct check *check, const struct setting *setting, char *o
         return wrong_value(check, setting, what);
     }
     bool is_odd = *value == '~' || *value == '$';
-    if (is_odd && (setting->key->since > 1 || check->reader == CHECK_FOR_AUTHOR))
+    if (is_odd && (!setting->key->may_be_literal || check->reader == CHECK_FOR_AUTHOR))
         return wrong_value(check, setting, "is not replaced by a home folder or variable: write the whole path, so that the file means the same for each "
                                            "user (put ./ before a name that begins with ~ or $)");
     if (is_odd)

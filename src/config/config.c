@@ -65,8 +65,6 @@ const char *config_default_path(void)
 struct purpose {
     enum check_for reader;
     FILE *problems; /* may be NULL */
-    FILE *export;   /* not NULL: write the file there for version 0.minor */
-    uint32_t minor;
     uint32_t nodes; /* if not 0, added nodes from this number on are ignored */
 };
 
@@ -84,8 +82,6 @@ static enum mcomp_status parse(struct config *config, const char *text, size_t b
         atomic_store(&config->growth->listed, purpose->nodes);
     if (sound && purpose->reader != CHECK_FOR_CLIENT)
         print_hashes(config, &reading);
-    if (sound && purpose->export)
-        status = export_write(purpose->export, config, &reading, purpose->minor, err);
     reading_free(&reading);
     return status;
 }
@@ -306,12 +302,4 @@ enum mcomp_status config_load_strictly(struct config *config, const char *path, 
 enum mcomp_status config_load_client(struct config *config, const char *path, struct err *err)
 {
     return load(config, path, &(struct purpose){.reader = CHECK_FOR_CLIENT}, err);
-}
-
-enum mcomp_status config_export(const char *path, uint32_t minor, FILE *out, FILE *problems, struct err *err)
-{
-    struct config config;
-    enum mcomp_status status = load(&config, path, &(struct purpose){.problems = problems, .export = out, .minor = minor}, err);
-    config_free(&config);
-    return status;
 }

@@ -171,13 +171,12 @@ struct config {
     } security;
     struct config_user *user; /* owned; by name. Clients have none */
     size_t users;
-    /* Bit i: the path of schema key i begins with ~ or $, and means a file of that name, as in version 0.1. config_advice() tells. */
+    /* Bit i: the path of schema key i begins with ~ or $, and means a file of that name. config_advice() tells. */
     uint64_t literal_paths[2];
     uint32_t retired; /* Bit i: the file has retired_settings[i]. config_advice() reports these. */
     /* CRC-32C of all settings: the same where they are, whatever folder the file is in. Paths count as they are written. */
     uint32_t hash;
     uint32_t hash_start; /* like `hash`, without the settings that a running server reloads: security, users, addresses and added nodes */
-    uint32_t hash_0_1; /* the same as version 0.1 takes it, which counts the file's folder */
 };
 
 /** A journal has the data when it was last complete, all changes since, and room for the same once more; and for many messages on their way to it. */
@@ -188,7 +187,6 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
 }
 
 #define CONFIG_PRESERVE_PAGES_MIN 64u /* some writers at once, each with a page or two */
-#define CONFIG_MINOR 9u /* minor number of the last release that added settings */
 #define CONFIG_FILE_BYTES_MAX (1u << 20) /* 256 nodes need 30 KiB; what is larger is something else */
 
 /** An environment variable for tests: with "1", copies = 2 needs no three nodes. */
@@ -200,15 +198,11 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
  *  Errors: those of open(2) and read(2); INVALID_ARGUMENT for what the file says; RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status config_load(struct config *config, const char *path, FILE *problems, struct err *err);
 
-/** The same for the author of the file, who can correct it: what servers accept only because version 0.1 did is a problem, too. */
+/** The same for the author of the file, who can correct it: a path that begins with ~ or $ is a problem, too. */
 MUST_CHECK enum mcomp_status config_load_strictly(struct config *config, const char *path, FILE *problems, struct err *err);
 
 /** The same as clients do: keys and sections that concern servers only may be wrong or unknown. Where they are, *config has defaults. No hashes. */
 MUST_CHECK enum mcomp_status config_load_client(struct config *config, const char *path, struct err *err);
-
-/** Write a file that says the same to programs of version 0.minor (1 … CONFIG_MINOR): without settings that these do not know, and without comments.
- *  Errors: as config_load(); INVALID_ARGUMENT when that version cannot be told the same. */
-MUST_CHECK enum mcomp_status config_export(const char *path, uint32_t minor, FILE *out, FILE *problems, struct err *err);
 
 /** From now on, what is no ordinary file is read once only, and later calls for the same path have its text: a pipe gives it once. For programs that read
  *  their configuration in several places, the first time with one thread. */

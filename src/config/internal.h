@@ -74,7 +74,8 @@ struct schema_key {
     bool of_journal;          /* the same without a journal */
     bool of_outside;          /* the same without outside addresses */
     bool is_unhashed;         /* left out of the hashes, so that machines may differ in it */
-    uint32_t since;           /* version 0.N that was the first to know it; 0: 0.1 */
+    bool is_always_hashed;    /* counts in the hashes even if the file omits it. Never set it for a new key, or every file's hash changes */
+    bool may_be_literal;      /* PATH: servers accept a leading ~ or $ as part of the file's name */
     size_t offset;            /* of the field in struct config; in struct node_settings for SECTION_NODE, in struct config_user for SECTION_USER */
     uint64_t least, most;     /* COUNT, BYTES, TIME: bounds of the value, both included */
     const char *zero_means;   /* not NULL: 0 is allowed too, and means this */
@@ -117,8 +118,6 @@ struct retired_setting {
     const char *name;      /* a top-level key */
     const char *value;     /* the only retired value of a key that still exists, or NULL */
     const char *behaviour; /* what happens regardless */
-    const char *safe_line; /* selects that behaviour in the releases that have the choice */
-    uint32_t since;        /* version 0.N that introduced the key */
 };
 
 #define RETIRED_SETTINGS 6u
@@ -256,18 +255,13 @@ const char *users_check_name(const char *name);
 enum check_for {
     CHECK_FOR_SERVER,
     CHECK_FOR_CLIENT, /* what concerns servers only is no problem; where it is wrong, defaults take its place */
-    CHECK_FOR_AUTHOR  /* as a server does, and what only version 0.1 accepted is a problem, too */
+    CHECK_FOR_AUTHOR  /* as a server does, and a path that begins with ~ or $ is a problem, too */
 };
 
 /** Fill *config (path is set already) from the settings.
  *  RESOURCE_EXHAUSTED, or OK; on OK *config is whole if no problem was added. */
 MUST_CHECK enum mcomp_status check_settings(struct config *config, const struct reading *reading, enum check_for reader, struct problems *problems,
                                             struct err *err);
-
-/* ---- export ---- */
-
-/** What config_export() says; the reading has no problems. */
-MUST_CHECK enum mcomp_status export_write(FILE *out, const struct config *config, const struct reading *reading, uint32_t minor, struct err *err);
 
 /* ---- print ---- */
 

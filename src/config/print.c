@@ -195,13 +195,11 @@ static void print_users(const struct config *config, FILE *out)
     }
 }
 
-/** Returns true if the key counts in the hashes. Keys that are newer than version 0.1 count only if the file gives them, so that new keys do not change a
- *  file's hash. */
+/** Returns true if the key counts in the hashes. Most keys count only if the file gives them, so that new keys do not change a file's hash. */
 static bool is_hashed(const struct reading *reading, const struct schema_key *key)
 {
-    bool always_counts = !key->since || (key->section == SECTION_SECURITY && key->since <= 2);
     const struct setting *setting = reading_find(reading, key);
-    return !key->is_unhashed && (always_counts || (setting && !retired_find(setting->name, setting->value)));
+    return !key->is_unhashed && (key->is_always_hashed || (setting && !retired_find(setting->name, setting->value)));
 }
 
 /** Prints only the keys that count in the hashes, or all keys if `reading` is NULL. */
@@ -273,19 +271,16 @@ void print_hashes(struct config *config, const struct reading *reading)
     if (!other)
         return;
     *other = *config;
-    const struct reading nothing = {0}; /* version 0.1 counts nothing that it does not know */
-    for (int written = 0; written < 2; written++) {
-        for (size_t i = 0; i < SCHEMA_KEYS; i++) {
-            const struct schema_key *key = &schema_keys[i];
-            if (key->kind != KIND_PATH)
-                continue;
-            const struct setting *setting = reading_find(reading, key);
-            const char *value = setting ? setting->value : key->initial_path;
-            /* It fitted before, or comes out cut, which does no harm here. */
-            (void)!paths_resolve(written ? "" : config->path, value, (char *)other + key->offset, CONFIG_PATH_BYTES);
-        }
-        *(written ? &config->hash : &config->hash_0_1) = hash(other, written ? reading : &nothing);
+    for (size_t i = 0; i < SCHEMA_KEYS; i++) {
+        const struct schema_key *key = &schema_keys[i];
+        if (key->kind != KIND_PATH)
+            continue;
+        const struct setting *setting = reading_find(reading, key);
+        const char *value = setting ? setting->value : key->initial_path;
+        /* It fitted before, or comes out cut, which does no harm here. */
+        (void)!paths_resolve("", value, (char *)other + key->offset, CONFIG_PATH_BYTES);
     }
+    config->hash = hash(other, reading);
     other->security.on = false;
     other->users = 0;
     other->growth = NULL;

@@ -4,12 +4,12 @@
 #include "config/internal.h"
 
 const struct retired_setting retired_settings[RETIRED_SETTINGS] = {
-    {"defaults", NULL, "every setting defaults to its safe value", "defaults = \"0.8\"", 8},
-    {"strict_names", NULL, "ambiguous names are always refused", "strict_names = true", 7},
-    {"protect_structures", NULL, "structures are always protected", "protect_structures = true", 6},
-    {"small_structures", NULL, "structures always start small", "small_structures = true", 6},
-    {"large_values", NULL, "large values are always accepted", "large_values = true", 6},
-    {"migration", "compatible", "dictionaries split, and move to added nodes", "migration = \"full\"", 4},
+    {"defaults", NULL, "every setting defaults to its safe value"},
+    {"strict_names", NULL, "ambiguous names are always refused"},
+    {"protect_structures", NULL, "structures are always protected"},
+    {"small_structures", NULL, "structures always start small"},
+    {"large_values", NULL, "large values are always accepted"},
+    {"migration", "compatible", "dictionaries split, and move to added nodes"},
 };
 
 uint32_t retired_find(const char *name, const char *value)

@@ -45,26 +45,6 @@ class Check(unittest.TestCase):
             ("zstd", 90 * 10**9, True),
         )
 
-    def test_a_file_for_an_earlier_version(self):
-        path = self.write("state = x\n" + GOOD + "server { workers = 3 } # comment")
-        done = run("config", "check", "--for", "0.1", path)
-        self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertNotIn("state =", done.stdout)
-        self.assertNotIn("comment", done.stdout)
-        old = json.loads(run("--json", "config", "check", self.write(done.stdout, "old.cfg")).stdout)
-        self.assertEqual((old["grid"], old["segment_size"], old["server"]["workers"]), ("g", 1 << 20, 3))
-        self.assertEqual(
-            json.loads(run("--json", "config", "check", "--for", "0.1.0", path).stdout),
-            {"valid": True, "text": done.stdout},
-        )
-        self.assertIn("\nstate = ", "\n" + run("config", "check", "--for", "0.2", path).stdout)
-        self.assertEqual(run("config", "check", "--for", "0.1", self.write("nodes = 0", "wrong.cfg")).returncode, 1)
-        tab = self.write(GOOD + 'snapshot { directory = "a\tb" }', "tab.cfg")
-        self.assertEqual(run("config", "check", "--for", "0.2", tab).returncode, 0)
-        self.assertIn("does not accept a path with a tab", run("config", "check", "--for", "0.1", tab).stderr)
-        for version in ("", "1", "0.0", "0.99", "0.1x", "0.1.x", "new"):
-            self.assertEqual(run("config", "check", "--for", version, path).returncode, 2, version)
-
     def test_retired_settings_have_no_effect(self):
         plain = run("config", "check", self.write(GOOD)).stdout
         for line in 'defaults = "0.8"', "strict_names = false", "large_values = true", 'migration = "compatible"':

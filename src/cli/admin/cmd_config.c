@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/text.h"
 #include "cli/admin/rollback.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
@@ -16,12 +15,10 @@
 #include "config/patterns.h"
 
 struct config_settings {
-    const char *file, *version, *installed, *listen;
+    const char *file, *installed, *listen;
 };
 
 static const struct arg_spec options[] = {
-    {.name = "for", .kind = ARG_TEXT, .value = "VERSION", .offset = offsetof(struct config_settings, version),
-     .help = "print a file that programs of this earlier version\naccept, such as 0.1"},
     {.name = "replaces", .kind = ARG_FILE, .value = "FILE", .offset = offsetof(struct config_settings, installed),
      .help = "fail if the file would undo a revocation or a\nchange of machines in this installed one"},
     {.name = "listen", .kind = ARG_TEXT, .value = "HOST:PORT", .offset = offsetof(struct config_settings, listen),
@@ -145,16 +142,6 @@ static json_t *problems_json(char *problems)
     return json_pack("{s:b, s:o}", "valid", 0, "problems", array);
 }
 
-/** "0.1" or "0.1.0" → 1; 0 if there is no such version. */
-static uint32_t parse_version(const char *text)
-{
-    uint32_t minor = 0;
-    int end = 0;
-    if (sscanf(text, "0.%" SCNu32 "%n", &minor, &end) != 1 || (text[end] && text[end] != '.') || minor > CONFIG_MINOR)
-        return 0;
-    return text[end + (text[end] == '.') + strspn(text + end + (text[end] == '.'), "0123456789")] ? 0 : minor;
-}
-
 /** Where a command's result and the problems of the file are collected. */
 struct texts {
     FILE *result, *problems;
@@ -172,21 +159,19 @@ static enum cli_exit fail(const struct cli *cli, struct texts *texts, const stru
     return CLI_FAILED;
 }
 
-static enum cli_exit check(const struct cli *cli, const char *path, const char *installed, const struct config_endpoint *listen_at, uint32_t minor,
-                           struct texts *texts)
+static enum cli_exit check(const struct cli *cli, const char *path, const char *installed, const struct config_endpoint *listen_at, struct texts *texts)
 {
     struct config config = {0};
     struct err err;
-    enum mcomp_status status =
-        minor ? config_export(path, minor, texts->result, texts->problems, &err) : config_load_strictly(&config, path, texts->problems, &err);
+    enum mcomp_status status = config_load_strictly(&config, path, texts->problems, &err);
     if (status == MCOMP_OK && installed)
         status = rollback_check_file(installed, &config, &err);
-    if (status == MCOMP_OK && !minor)
+    if (status == MCOMP_OK)
         status = exposure_check(&config, listen_at, &err);
     char advice[ERR_TEXT_BYTES];
-    if (status == MCOMP_OK && !minor && !cli->json)
+    if (status == MCOMP_OK && !cli->json)
         config_print(&config, texts->result);
-    for (size_t i = 0; status == MCOMP_OK && !minor && !cli->json && config_advice(&config, i, advice); i++)
+    for (size_t i = 0; status == MCOMP_OK && !cli->json && config_advice(&config, i, advice); i++)
         cli_message(cli, "warning: %s", advice);
     enum cli_exit code = CLI_DONE;
     if (fflush(texts->problems) != 0 || fflush(texts->result) != 0) {
@@ -195,8 +180,7 @@ static enum cli_exit check(const struct cli *cli, const char *path, const char *
     } else if (status != MCOMP_OK) {
         code = fail(cli, texts, &err);
     } else if (cli->json) {
-        json_t *json = minor ? json_pack("{s:b, s:o}", "valid", 1, "text", output_json_text(texts->result_text)) : config_json(&config);
-        code = cli_json_done(cli, output_json(json));
+        code = cli_json_done(cli, output_json(config_json(&config)));
     } else {
         fputs(texts->result_text, stdout);
     }
@@ -208,16 +192,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct config_settings *settings = opaque;
     const char *path = settings->file ? settings->file : cli->config_path;
-    uint32_t minor = settings->version ? parse_version(settings->version) : 0;
     if (settings->file && cli->config_path)
         return cli_quit(cli, CLI_USAGE, "both FILE and --config name a file: give one");
-    if (settings->version && settings->installed)
-        return cli_quit(cli, CLI_USAGE, "--for and --replaces exclude each other: give one");
-    if (settings->version && !minor) {
-        char quoted[TEXT_QUOTE_BYTES];
-        return cli_quit(cli, CLI_USAGE, "--for: %s is no version that mcomp.cfg can be written for: write 0.1%s", text_quote(settings->version, quoted),
-                        CONFIG_MINOR > 1 ? " or a later one up to this program's" : "");
-    }
     struct config_endpoint listen_at;
     struct err err;
     if (settings->listen && endpoint_parse_listen(&listen_at, settings->listen, &err) != MCOMP_OK)
@@ -228,7 +204,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     texts.problems = open_memstream(&texts.problems_text, &problems_bytes);
     enum cli_exit code = CLI_FAILED;
     if (texts.result && texts.problems)
-        code = check(cli, path, settings->installed, settings->listen ? &listen_at : NULL, minor, &texts);
+        code = check(cli, path, settings->installed, settings->listen ? &listen_at : NULL, &texts);
     else
         cli_message(cli, "out of memory");
     if (texts.result)
@@ -248,8 +224,7 @@ const struct command command_config_check = {
                    "it with file, line and remedy, and exit 1. Does not contact any node.",
     .examples = "  mcomp config check\n"
                 "  mcomp config check new.cfg\n"
-                "  mcomp --json config check | jq .grid_size\n"
-                "  mcomp config check --for 0.1 >old.cfg",
+                "  mcomp --json config check | jq .grid_size",
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct config_settings),

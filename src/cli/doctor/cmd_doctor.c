@@ -92,8 +92,7 @@ static uint32_t check_answers(struct doctor *doctor, const struct checked_proces
 
 static bool has_file(const struct checked_process *patient, const struct config *file)
 {
-    uint32_t theirs = patient->diagnosis.config_hash;
-    return theirs == file->hash || theirs == file->hash_0_1;
+    return patient->diagnosis.config_hash == file->hash;
 }
 
 /** Returns false if the server's hash may differ from the file's only because its version computes hashes differently. */

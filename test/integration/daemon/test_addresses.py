@@ -54,7 +54,6 @@ class Addresses(unittest.TestCase):
                     self.assertEqual(locate(connection, 1 - node)["addresses"]["address"], expected[1 - node])
                     self.assertNotIn("addresses", locate(connection, 2**32 - 2))
             self.assertIn(outside[0], grid.mcomp("--json", "config", "check").stdout.decode())
-            self.assertNotIn(b"192.0.2.1", grid.mcomp("config", "check", "--for", "0.4").stdout)
 
     def test_outside_port_must_differ(self) -> None:
         with Grid(start=False, tls=False) as grid:

@@ -186,54 +186,22 @@ static void corrupt_files_are_handled_safely(void **unused)
     assert_in_range(accepted, 1, ROUNDS - 1);
 }
 
-/** Every accepted file can be rewritten for version 0.1 with the same meaning. */
-static void files_can_be_rewritten_for_version_0_1(void **unused)
-{
-    (void)unused;
-    char path[] = "/tmp/mcomp-test-config-XXXXXX";
-    int fd = mkstemp(path);
-    assert_true(fd >= 0);
-    state = SEED;
-    for (unsigned i = 0; i < ROUNDS / 10; i++) {
-        struct text text;
-        generate_file(&text);
-        assert_int_equal(ftruncate(fd, 0), 0);
-        assert_int_equal(pwrite(fd, text.bytes, text.count, 0), (ssize_t)text.count);
-        struct parsed before = parse_bytes(text.bytes, text.count);
-        char *written = NULL;
-        size_t bytes = 0;
-        FILE *out = open_memstream(&written, &bytes);
-        assert_non_null(out);
-        assert_int_equal(config_export(path, 1, out, stderr, NULL), MCOMP_OK);
-        fclose(out);
-        struct parsed after = parse_text(written);
-        assert_int_equal(after.config.hash_0_1, before.config.hash_0_1);
-        assert_non_null(strstr(written, "# without state\n"));
-        assert_null(strstr(written, "state ="));
-        parsed_free(&before);
-        parsed_free(&after);
-        free(written);
-    }
-    close(fd);
-    unlink(path);
-}
-
-/* A new key must be marked as new, or it would be passed to version 0.1 programs. */
-static void new_keys_are_marked_as_new(void **unused)
+/* A change of this list changes the hash of every file, so machines would seem to differ during an upgrade. */
+static void always_hashed_keys_are_fixed(void **unused)
 {
     (void)unused;
     static const char first[] =
-        " grid segment_size nodes node.address node.snapshot_address server.io_threads server.workers server.max_connections "
+        " grid segment_size nodes server.io_threads server.workers server.max_connections "
         "server.max_message server.inline_max server.idle_timeout server.stall_timeout server.max_buffers server.metrics_port "
         "snapshot.interval snapshot.directory snapshot.keep snapshot.preserve_limit snapshot.rate_limit snapshot.compression "
-        "snapshot.takeover oplog.file oplog.reads ";
+        "snapshot.takeover oplog.file oplog.reads security.ca security.cert security.key ";
     for (size_t i = 0; i < SCHEMA_KEYS; i++) {
         const struct schema_key *key = &schema_keys[i];
         char name[64];
         snprintf(name, sizeof name, " %s%s%s ", schema_section_name(key->section),
                  key->section == SECTION_ROOT ? "" : ".", key->name);
-        if ((strstr(first, name) != NULL) != (key->since == 0) || key->since > CONFIG_MINOR)
-            fail_msg("%s has since = %u", name, key->since);
+        if ((strstr(first, name) != NULL) != key->is_always_hashed)
+            fail_msg("%s has is_always_hashed = %d", name, key->is_always_hashed);
     }
 }
 
@@ -242,8 +210,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(layout_does_not_affect_meaning),
         cmocka_unit_test(corrupt_files_are_handled_safely),
-        cmocka_unit_test(files_can_be_rewritten_for_version_0_1),
-        cmocka_unit_test(new_keys_are_marked_as_new),
+        cmocka_unit_test(always_hashed_keys_are_fixed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Safe defaults: retired settings, trusted_network, their hashes, and how they are written for older releases. */
+/* Safe defaults: retired settings, trusted_network, and their hashes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +14,6 @@
 #define LENIENT                                                                                              \
     "defaults = none migration = compatible strict_names = false protect_structures = no large_values = 7\n" \
     "small_structures = true\n"
-#define FOUR_LINES "protect_structures = true\nsmall_structures = true\nlarge_values = true\nmigration = \"full\"\n"
 
 static uint32_t hash_of(const char *text)
 {
@@ -23,22 +22,6 @@ static uint32_t hash_of(const char *text)
     uint32_t hash = parsed.config.hash;
     parsed_free(&parsed);
     return hash;
-}
-
-static void assert_exported(const char *text, uint32_t minor, const char *expected)
-{
-    char *written = NULL;
-    size_t bytes = 0;
-    FILE *out = open_memstream(&written, &bytes);
-    assert_non_null(out);
-    assert_int_equal(config_keep("t.cfg", text, NULL), MCOMP_OK);
-    assert_int_equal(config_export("t.cfg", minor, out, stderr, NULL), MCOMP_OK);
-    fclose(out);
-    const char *start = strstr(written, "nodes = 1\n"), *end = strstr(written, "\nnode 0");
-    assert_true(start && end);
-    written[end - written] = 0;
-    assert_string_equal(start + strlen("nodes = 1\n"), expected);
-    free(written);
 }
 
 static void retired_settings_change_nothing_and_are_reported(void **state)
@@ -81,16 +64,6 @@ static void machines_may_differ_in_retired_settings_and_trust(void **state)
     assert_int_not_equal(hash_of(GRID "migration = off"), hash_of(GRID));
 }
 
-static void older_releases_get_the_safe_values(void **state)
-{
-    (void)state;
-    assert_exported(GRID "trusted_network = true strict_names = false", 8,
-                    "# without trusted_network\ndefaults = \"0.8\"\nstrict_names = true\n" FOUR_LINES);
-    assert_exported(GRID, 6, FOUR_LINES);
-    assert_exported(GRID "migration = off", 5, "migration = \"off\"\n");
-    assert_exported(GRID "defaults = none", 3, "");
-}
-
 /** Returns the result of exposure_check() for one node with these keys, and further settings. */
 static enum mcomp_status check_exposure(const char *node, const char *settings)
 {
@@ -126,7 +99,6 @@ int main(void)
         cmocka_unit_test(retired_settings_change_nothing_and_are_reported),
         cmocka_unit_test(real_choices_stay),
         cmocka_unit_test(machines_may_differ_in_retired_settings_and_trust),
-        cmocka_unit_test(older_releases_get_the_safe_values),
         cmocka_unit_test(other_machines_need_tls_or_trust),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -185,28 +185,6 @@ static void hash_covers_each_setting(void **state)
         hash_of("user shop { quota = 2048MiB max_names = 100 read_names = \"prices\" names = \"shop.-*,cart\" }"));
 }
 
-static void export_keeps_the_settings_for_versions_that_know_them(void **state)
-{
-    (void)state;
-    char path[] = "/tmp/mcomp-test-patterns-XXXXXX";
-    int fd = mkstemp(path);
-    assert_true(fd >= 0);
-    assert_int_equal(write(fd, SECURE SHOP, strlen(SECURE SHOP)), strlen(SECURE SHOP));
-    for (uint32_t minor = 3; minor <= 4; minor++) {
-        char text[1024] = {0};
-        FILE *out = fmemopen(text, sizeof text, "w");
-        assert_non_null(out);
-        assert_int_equal(config_export(path, minor, out, NULL, NULL), MCOMP_OK);
-        fclose(out);
-        struct parsed parsed = parse_text(text);
-        assert_int_equal(parsed.status, MCOMP_OK);
-        assert_int_equal(parsed.config.hash, hash_of(minor == 4 ? "migration = full " SHOP : "user shop { }"));
-        parsed_free(&parsed);
-    }
-    close(fd);
-    unlink(path);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -215,7 +193,6 @@ int main(void)
         cmocka_unit_test(each_mistake_gets_one_error_with_a_remedy),
         cmocka_unit_test(likely_mistakes_get_a_warning),
         cmocka_unit_test(hash_covers_each_setting),
-        cmocka_unit_test(export_keeps_the_settings_for_versions_that_know_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -600,35 +600,6 @@ static void paths_that_only_old_versions_took(void **unused)
     unlink(path);
 }
 
-/** Programs that know nothing of copies get a file that says the same but for these. */
-static void copies_for_older_programs(void **unused)
-{
-    (void)unused;
-    char path[] = "/tmp/mcomp-test-XXXXXX", *text = NULL;
-    size_t bytes;
-    int fd = mkstemp(path);
-    assert_true(fd >= 0);
-    assert_true(dprintf(fd, HEAD3 "node 0 { address = \"a:1\" second_address = \"b:2\" }\n" NODE1AND2) > 0);
-    close(fd);
-    assert_int_equal(setenv(CONFIG_FEW_NODES, "1", 1), 0);
-    FILE *out = open_memstream(&text, &bytes);
-    assert_int_equal(config_export(path, 1, out, stderr, NULL), MCOMP_OK);
-    fclose(out);
-    struct config ours;
-    assert_int_equal(config_load(&ours, path, stderr, NULL), MCOMP_OK);
-    assert_int_equal(unsetenv(CONFIG_FEW_NODES), 0);
-    struct config theirs;
-    assert_int_equal(config_parse(&theirs, path, text, bytes, stderr, NULL), MCOMP_OK);
-    assert_int_equal(theirs.copies, 1);
-    assert_string_equal(theirs.node[2].address.text, "c:1");
-    assert_int_equal(ours.hash_0_1, theirs.hash_0_1);
-    assert_int_not_equal(ours.hash, theirs.hash);
-    config_free(&ours);
-    config_free(&theirs);
-    free(text);
-    unlink(path);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -654,7 +625,6 @@ int main(void)
         cmocka_unit_test(advice_about_copies),
         cmocka_unit_test(advice_about_snapshot_processes),
         cmocka_unit_test(paths_that_only_old_versions_took),
-        cmocka_unit_test(copies_for_older_programs),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

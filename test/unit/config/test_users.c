@@ -155,32 +155,6 @@ static void hash_covers_rights(void **state)
     assert_int_not_equal(hash_of(VALID "server { workers = 3 }", true), hash_of(VALID, true));
 }
 
-static void programs_without_tls_are_given_no_file(void **state)
-{
-    (void)state;
-    char path[] = "/tmp/mcomp-test-users-XXXXXX", text[1024] = {0};
-    int fd = mkstemp(path);
-    assert_true(fd >= 0);
-    static const char secure[] = VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,all\" }";
-    const char *good =
-        VALID "security { cert = \"a b\" }\nuser ana { snapshots = off read = \"0..8,8..16\" serial = 0a:1 }";
-    assert_int_equal(pwrite(fd, secure, strlen(secure), 0), (ssize_t)strlen(secure));
-    struct err err;
-    FILE *out = fmemopen(text, sizeof text, "w");
-    assert_non_null(out);
-    assert_int_equal(config_export(path, 2, out, NULL, &err), MCOMP_INVALID_ARGUMENT);
-    assert_non_null(strstr(err.text, "user ana read"));
-    assert_int_equal(pwrite(fd, good, strlen(good), 0), (ssize_t)strlen(good));
-    assert_int_equal(ftruncate(fd, (off_t)strlen(good)), 0);
-    assert_int_equal(config_export(path, 1, out, NULL, &err), MCOMP_INVALID_ARGUMENT);
-    assert_non_null(strstr(err.text, "no TLS"));
-    assert_int_equal(config_export(path, 2, out, NULL, &err), MCOMP_OK);
-    fclose(out);
-    assert_int_equal(hash_of(text, false), hash_of(good, false));
-    close(fd);
-    unlink(path);
-}
-
 static void print_lists_permissions(void **state)
 {
     (void)state;
@@ -208,7 +182,6 @@ int main(void)
         cmocka_unit_test(certificate_paths_are_resolved),
         cmocka_unit_test(revoked_serials_are_normalized),
         cmocka_unit_test(hash_covers_rights),
-        cmocka_unit_test(programs_without_tls_are_given_no_file),
         cmocka_unit_test(print_lists_permissions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
