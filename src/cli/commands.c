@@ -38,7 +38,6 @@ const struct command *const cli_commands[] = {
     &command_region_repair,
     &command_region_scrub,
     &command_region_shrink,
-    &command_region_unpin,
     &command_dict_create,
     &command_dict_get,
     &command_dict_put,

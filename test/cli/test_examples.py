@@ -204,7 +204,7 @@ class Examples(unittest.TestCase):
             self.grid.mcomp("region", "create", "jobs", "1MiB", "--node", 1)
         elif where in ("lock", "lock list"):
             self.grid.mcomp("region", "create", "backup" if where == "lock list" else "jobs", "1KiB", "--node", 1)
-        elif where.startswith(("dict ", "region scrub", "region shrink", "region unpin")):
+        elif where.startswith(("dict ", "region scrub", "region shrink")):
             self.grid.mcomp("region", "create", "dict/sessions", "1MiB", "--node", 1)
             self.grid.mcomp("dict", "put", "sessions", "ana", "x")
         elif where.startswith("limiter "):

@@ -80,7 +80,6 @@ s1sss web --listen 127.0.0.1:{port}
 01440 region repair dict/d
 01440 region scrub dict/d
 01440 region shrink dict/d
-01440 region unpin dict/d
 01440 limiter allow limits ana 10 1h
 01440 limiter peek limits ana 10 1h
 01440 limiter reset limits ana

@@ -302,14 +302,6 @@ class Migrations(unittest.TestCase):
                 [state for check in ("dictionaries", "capacity") for state, _ in grid.findings(check)], ["ok", "ok"]
             )
 
-    def test_doctor_lists_legacy_clients(self):
-        with GrowingGrid(nodes=2) as grid:
-            self.assertEqual(grid.findings("old clients"), [])
-            with wire.Connection(grid.port(1), hello=False) as connection:
-                self.assertEqual(grid.findings("old clients"), [])  # its version is not known yet
-                connection.call("hello", protocol_version=1, program="billing")
-                self.assertRegex(grid.findings("old clients")[0][1], "or moves to an added node: billing on 127.0.0.1$")
-
 
 if __name__ == "__main__":
     case.main()

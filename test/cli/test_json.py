@@ -214,7 +214,6 @@ class Json(unittest.TestCase):
             ("region show", "jobs/mails"),
             ("region scrub", "jobs/mails"),
             ("region shrink", "jobs/mails"),
-            ("region unpin", "jobs/mails"),
             ("jobs clear", "mails"),
             ("jobs drop", "mails"),
             ("log drop", "orders"),

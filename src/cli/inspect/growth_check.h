@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The checks of `mcomp doctor` for added nodes, migrations and legacy clients. */
+/** The checks of `mcomp doctor` for added nodes and migrations. */
 #ifndef CLI_INSPECT_GROWTH_CHECK_H
 #define CLI_INSPECT_GROWTH_CHECK_H
 
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth.h"
 
-/** Reports nodes that have not joined, running and refused migrations, and connected legacy clients. `nodes` has the
+/** Reports nodes that have not joined, and running and refused migrations. `nodes` has the
  *  reports of all `count` joined nodes. */
 void growth_check(struct findings *findings, struct mcomp *grid, const struct node_growth *nodes, uint32_t count,
                   uint32_t timeout_ms);

@@ -393,13 +393,12 @@ static enum cli_exit create_staging(struct restore *restore, uint64_t *address)
     struct mcomp_region *region = NULL;
     enum mcomp_status status = MCOMP_RESOURCE_EXHAUSTED;
     (void)!mcomp_refresh_nodes(grid, timeout_ms(restore), NULL); /* If no node responds, the next call reports it. */
-    /* Legacy clients cannot use added nodes. */
-    uint32_t nodes = mcomp_total_nodes(grid), preferred = node < mcomp_nodes(grid) ? mcomp_nodes(grid) : nodes;
+    uint32_t nodes = mcomp_total_nodes(grid);
     for (uint32_t i = 0; i < 2 * nodes && status == MCOMP_RESOURCE_EXHAUSTED; i++) {
         const struct mcomp_region_options options = {
             .alignment = i % 2 == 0 && old->alignment > REGION_PART_ALIGNMENT ? old->alignment : REGION_PART_ALIGNMENT,
             .on_node = 1,
-            .node = i / 2 < preferred ? (uint32_t)((node + i / 2) % preferred) : i / 2};
+            .node = (uint32_t)((node + i / 2) % nodes)};
         status = mcomp_region_create(grid, restore->staging, old->bytes, &options, &region, timeout_ms(restore),
                                      &restore->error);
     }

@@ -17,7 +17,6 @@
 #include "client/structures/dict_request.h"
 #include "core/regions/reserve.h"
 #include "core/structures/dict_layout.h"
-#include "core/structures/dict_pin.h"
 #include "core/structures/shrink_record.h"
 
 #define FULL_PERCENT 95u                     /* Above this usage, most new keys are rejected. */
@@ -33,7 +32,6 @@ static const char *const checks[STRUCTURE_KINDS] = {
 
 /** The fullest part of a structure among those that cannot grow. */
 struct shortage {
-    bool is_pinned;
     uint8_t percent; /* 0 if all parts have space, or can grow. */
     bool is_queue, is_part, has_refused;
     bool lacks_rights; /* There is free memory, but users have other rights to it. */
@@ -86,17 +84,6 @@ static size_t find_first_region(const struct region_directory *directory, const 
     return (size_t)((first ? first : entry) - directory->entries);
 }
 
-/** Returns true if the part is known to be pinned, so that migration = "full" does not apply to it. */
-static bool read_pin(const struct checker *checker, const struct region_entry *entry)
-{
-    uint8_t start[DICT_PIN_END];
-    struct dict dict;
-    struct err err;
-    return !entry->is_extended &&
-           mcomp_read(checker->grid, entry->info.address, start, sizeof start, checker->timeout_ms, NULL) == MCOMP_OK &&
-           dict_parse_header(start, entry->info.bytes, &dict, &err) == MCOMP_OK && dict_is_pinned(&dict, start);
-}
-
 /** Records a shortage if a nearly full dictionary or queue can neither grow in place nor migrate. Caches and logs never
  *  need to grow. */
 static enum mcomp_status check_capacity(struct checker *checker, const struct region_directory *directory,
@@ -118,15 +105,14 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         !checker->sees_all_regions)
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
-    bool is_pinned = mode == CONFIG_MIGRATION_FULL && read_pin(checker, entry);
-    bool can_split = mode == CONFIG_MIGRATION_FULL && !is_pinned && structure->kind == STRUCTURE_DICTIONARY;
+    bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
     const struct node_growth *node = &checker->nodes[entry->info.address / directory->segment_bytes];
     bool has_refused = node->problem[0] != 0, is_named = reason_names_region(node->problem, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
     bool lacks_rights = is_named && node->reason == REASON_OTHER_RIGHTS;
     bool lacks_quota = is_named && node->reason == REASON_QUOTA;
-    bool is_stuck = lacks_rights || lacks_quota || (is_named && is_pinned) ||
+    bool is_stuck = lacks_rights || lacks_quota ||
                     (is_named && hash_range_is_set(entry->range) && capacity_is_short(&checker->capacity));
     /* A small part may migrate next to raw data. This test only bounds dict_default_reach() from above, so a server's
      * actual refusal overrides it. */
@@ -145,7 +131,6 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     shortage->is_part |= &directory->entries[first] != entry || structure->is_part;
     shortage->has_refused |= has_refused;
     shortage->lacks_rights |= lacks_rights;
-    shortage->is_pinned |= is_pinned;
     shortage->lacks_quota |= lacks_quota;
     return MCOMP_OK;
 }
@@ -173,8 +158,7 @@ static void report_shortages(struct checker *checker, const struct region_direct
             : shortage->lacks_rights ? ": at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT
                                        "; give its users more addresses in mcomp.cfg, "
                                        "or names in place of ranges"
-            : shortage->is_pinned ? ": " DICT_PINNED_TEXT
-                                  : remedy);
+            : remedy);
     }
 }
 

@@ -30,7 +30,6 @@ struct serve_conn {
     struct serve_node *node; /* borrowed */
     struct stream stream;
     bool hello_done;
-    bool supports_growth; /* the client's Hello.supports_growth */
     bool stopped;       /* the stream is closed; freed by the next tick, since the stream may be at work */
     uint64_t finish_ns; /* when it began to be finished */
 };

@@ -100,9 +100,7 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     structure->now_us = dict_clock_read(&structure->clock, &(struct system_time){.wall_us = view->now_us});
     const struct dict *dict = &structure->dict;
     enum dictionary_kind found = dict_kind(dict);
-    if (view->is_for_legacy_client && hash_range_is_set(dict->range))
-        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, REGION_NEEDS_NEWER_TEXT);
-    else if (part->id && part->id != dict->id)
+    if (part->id && part->id != dict->id)
         (void)err_set(view->err, MCOMP_NOT_FOUND,
                       "another dictionary, queue or log was there: look its name up, and open it again");
     else if (kind != DICTIONARY_ANY && kind != found)

@@ -16,7 +16,6 @@ struct snapshot_view {
     struct arena *arena;
     uint64_t now_us; /* Time of the snapshot. Entries that had not expired by then are visible. */
     struct err *err;
-    bool is_for_legacy_client; /* The client would mistake the first part of a split dictionary for all of it. */
 };
 
 /** The `read` function for a source that is a struct snapshot_reader. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp region scrub and mcomp region unpin. */
+/** mcomp region scrub. */
 #include <stdio.h>
 
 #include "base/name.h"
@@ -7,27 +7,25 @@
 #include "cli/output/output.h"
 #include "cli/structures/maintenance.h"
 
-struct maintain_settings {
+struct scrub_settings {
     const char *name;
 };
 
 static const struct arg_spec operands[] = {
     {.name = "NAME",
      .kind = ARG_REGION,
-     .offset = offsetof(struct maintain_settings, name),
+     .offset = offsetof(struct scrub_settings, name),
      .help = "dict/NAME, jobs/NAME or log/NAME"},
 };
 
-static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const struct maintain_settings *settings,
-                         bool scrub)
+static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *opaque)
 {
+    const struct scrub_settings *settings = opaque;
     Mcomp__V1__Maintenance request = MCOMP__V1__MAINTENANCE__INIT;
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
-    const char *result = scrub ? "scrubbed" : "unpinned";
     char name[MCOMP_REGION_NAME_BYTES];
-    request.scrub = scrub;
-    request.unpin = !scrub;
+    request.scrub = true;
     if (!region_is_structure_name(settings->name))
         return cli_quit(cli, CLI_FAILED, "%s is not a structure's region: write dict/NAME, jobs/NAME or log/NAME",
                         settings->name);
@@ -35,19 +33,9 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const struct
         MCOMP_OK)
         return cli_fail(cli, &error, false);
     if (cli->json)
-        return cli_json_done(cli, output_json(json_pack("{s:s}", result, NAME_SHOWN(settings->name))));
-    printf("%s is %s\n", OUTPUT_NAME(settings->name), result);
+        return cli_json_done(cli, output_json(json_pack("{s:s}", "scrubbed", NAME_SHOWN(settings->name))));
+    printf("%s is scrubbed\n", OUTPUT_NAME(settings->name));
     return CLI_DONE;
-}
-
-static enum cli_exit run_scrub(const struct cli *cli, struct mcomp *grid, const void *settings)
-{
-    return run(cli, grid, settings, true);
-}
-
-static enum cli_exit run_unpin(const struct cli *cli, struct mcomp *grid, const void *settings)
-{
-    return run(cli, grid, settings, false);
 }
 
 const struct command command_region_scrub = {
@@ -59,18 +47,6 @@ const struct command command_region_scrub = {
                    "journals keep the data.",
     .examples = "  mcomp region scrub dict/sessions",
     .operands = ARG_TABLE(operands),
-    .settings_bytes = sizeof(struct maintain_settings),
-    .run_on_grid = run_scrub,
-};
-
-const struct command command_region_unpin = {
-    .name = "region unpin",
-    .summary = "let an old structure use all nodes",
-    .description = "A structure that programs older than 0.4 have used is pinned: it is not split,\n"
-                   "and does not move to added nodes, because they could not follow. Unpin it once\n"
-                   "all its programs are upgraded.",
-    .examples = "  mcomp region unpin dict/sessions",
-    .operands = ARG_TABLE(operands),
-    .settings_bytes = sizeof(struct maintain_settings),
-    .run_on_grid = run_unpin,
+    .settings_bytes = sizeof(struct scrub_settings),
+    .run_on_grid = run,
 };
