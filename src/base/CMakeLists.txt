@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-mcomp_part(base .)
+mcomp_part(base . LINK PkgConfig::OPENSSL)

@@ -6,8 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define OPENSSL_SUPPRESS_DEPRECATED
+#include <openssl/sha.h>
+
 #include "base/crc32.h"
-#include "base/sha256.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -176,11 +178,14 @@ static bool encode_body(const char *body, char stored[BODY_MAX + 1])
 {
     bool adds_letter = !is_letter(*body);
     size_t room = BODY_MAX - MARKER_BYTES - adds_letter, stem = measure_stem(body, &room), bytes = strlen(body + stem);
-    uint8_t hash[1 + SHA256_BYTES] = {HASH_TAG};
+    uint8_t hash[1 + SHA256_DIGEST_LENGTH] = {HASH_TAG};
     const uint8_t *tail = (const uint8_t *)body + stem;
     bool is_hashed = 8 * bytes > 6 * room;
     if (is_hashed) {
-        sha256_compute(body, stem + bytes, hash + 1);
+        SHA256_CTX context; /* Unlike the EVP functions, these cannot fail, and do not initialize OpenSSL. */
+        SHA256_Init(&context);
+        SHA256_Update(&context, body, stem + bytes);
+        SHA256_Final(hash + 1, &context);
         room = NAME_STEM_MAX - adds_letter;
         stem = measure_stem(body, &room);
         tail = hash;

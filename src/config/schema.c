@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The keys of mcomp.cfg. Files written once stay valid: keys are added or retired (retired.c), never renamed.
  * docs/reference/configuration.md has the same list. */
+#include <ctype.h>
 #include <string.h>
 
+#include "base/suggest.h"
 #include "base/text.h"
 #include "config/internal.h"
 
@@ -192,45 +194,15 @@ const struct schema_key *schema_find_key(enum schema_section section, const char
     return NULL;
 }
 
-#define NAME_BYTES_MAX 32u /* longer names are not like any of ours */
-
-static char small_letter(char c)
-{
-    return c >= 'A' && c <= 'Z' ? (char)(c - 'A' + 'a') : c;
-}
-
-/** Insertions, deletions and replacements that turn a into b (Levenshtein); the case of letters does not count. */
-static size_t distance(const char *a, const char *b)
-{
-    size_t a_bytes = strlen(a), b_bytes = strlen(b);
-    if (a_bytes > NAME_BYTES_MAX || b_bytes > NAME_BYTES_MAX)
-        return SIZE_MAX;
-    size_t row[NAME_BYTES_MAX + 1];
-    for (size_t j = 0; j <= b_bytes; j++)
-        row[j] = j;
-    for (size_t i = 1; i <= a_bytes; i++) {
-        size_t diagonal = row[0];
-        row[0] = i;
-        for (size_t j = 1; j <= b_bytes; j++) {
-            size_t replace = diagonal + (small_letter(a[i - 1]) != small_letter(b[j - 1]));
-            diagonal = row[j];
-            size_t least = row[j] < row[j - 1] ? row[j] + 1 : row[j - 1] + 1;
-            row[j] = replace < least ? replace : least;
-        }
-    }
-    return row[b_bytes];
-}
-
-struct suggestion {
-    const char *wanted;
-    const char *nearest;
-    size_t nearest_distance;
+struct suggestion_text {
+    char wanted[SUGGEST_WORD_MAX + 1]; /* in lower case */
+    struct suggestion nearest;
     char *buf;
     size_t room, used;
     const char *separator;
 };
 
-static void PRINTF_LIKE(2, 3) add_text(struct suggestion *s, const char *format, ...)
+static void PRINTF_LIKE(2, 3) add_text(struct suggestion_text *s, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -240,27 +212,18 @@ static void PRINTF_LIKE(2, 3) add_text(struct suggestion *s, const char *format,
         s->used = s->used + (size_t)n < s->room ? s->used + (size_t)n : s->room - 1;
 }
 
-static void add_candidate(struct suggestion *s, const char *name)
+static void add_candidate(struct suggestion_text *s, const char *name)
 {
-    size_t d = distance(s->wanted, name);
-    if (d < s->nearest_distance) {
-        s->nearest_distance = d;
-        s->nearest = name;
-    }
+    suggest_consider(&s->nearest, s->wanted, name);
     add_text(s, "%s%s", s->separator, name);
     s->separator = ", ";
 }
 
-static void add_near(struct suggestion *s)
-{
-    size_t allowed = strlen(s->nearest) / 3 > 2 ? strlen(s->nearest) / 3 : 2;
-    if (s->nearest_distance <= allowed && s->nearest_distance < strlen(s->nearest))
-        add_text(s, "; did you mean %s?", s->nearest);
-}
-
 const char *schema_suggest(enum schema_section section, const char *name, bool is_section, char *buf, size_t buf_bytes)
 {
-    struct suggestion s = {.wanted = name, .nearest = "", .nearest_distance = SIZE_MAX, .buf = buf, .room = buf_bytes, .separator = ""};
+    struct suggestion_text s = {.buf = buf, .room = buf_bytes, .separator = ""};
+    for (size_t i = 0; name[i] && i < SUGGEST_WORD_MAX; i++)
+        s.wanted[i] = (char)tolower((unsigned char)name[i]);
     if (!is_section) {
         for (size_t i = 0; i < SCHEMA_KEYS; i++) {
             if (schema_keys[i].section == section || strcmp(schema_keys[i].name, name) != 0)
@@ -280,6 +243,7 @@ const char *schema_suggest(enum schema_section section, const char *name, bool i
         add_candidate(&s, section_names[k]);
     if (section == SECTION_ROOT)
         add_candidate(&s, ADDED_NODE);
-    add_near(&s);
+    if (s.nearest.word)
+        add_text(&s, "; did you mean %s?", s.nearest.word);
     return buf;
 }

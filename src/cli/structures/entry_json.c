@@ -4,10 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <openssl/evp.h>
+
 #include "base/text.h"
 #include "cli/structures/value.h"
 
 #define BLANKS " \t\r\n"
+#define BASE64_DIGITS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
 json_t *entry_json_load(const char *text, size_t bytes, bool big, json_error_t *error)
 {
@@ -64,32 +67,16 @@ static const char *find_member(const char *text, const char *name, size_t *bytes
 
 /* ---- members ---- */
 
-static int base64_digit(char c)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const char *found = c ? strchr(digits, c) : NULL;
-    return found ? (int)(found - digits) : -1;
-}
-
 /** Decodes base64 in place. Returns false if the input is malformed. */
 static bool decode_base64(char *text, size_t *bytes)
 {
-    size_t count = *bytes, used = 0;
-    uint32_t bits = 0;
-    if (count % 4)
+    /* EVP_DecodeBlock() would accept blanks at the ends, and padding anywhere. */
+    size_t digits = strspn(text, BASE64_DIGITS), padding = *bytes - digits;
+    if (*bytes % 4 || padding > 2 || strspn(text + digits, "=") != padding)
         return false;
-    for (int i = 0; i < 2; i++)
-        count -= count > 0 && text[count - 1] == '=';
-    for (size_t i = 0; i < count; i++) {
-        int digit = base64_digit(text[i]);
-        if (digit < 0)
-            return false;
-        bits = bits << 6 | (uint32_t)digit;
-        if (i % 4)
-            text[used++] = (char)(bits >> (6 - 2 * (i % 4)) & 0xff);
-    }
-    *bytes = used;
-    return true;
+    int decoded = EVP_DecodeBlock((unsigned char *)text, (unsigned char *)text, (int)*bytes);
+    *bytes = digits * 3 / 4;
+    return decoded >= 0;
 }
 
 /** Decodes a base64 member in place. *data points into the member's own storage. */

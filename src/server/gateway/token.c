@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#include <openssl/evp.h>
+
 #include "base/crc32c.h"
 #include "base/le.h"
 #include "base/varint.h"
@@ -16,43 +18,29 @@
     (HEADER_BYTES_MAX + TOKEN_NAME_BYTES_MAX + TOKEN_NUMBERS_MAX * VARINT_BYTES_MAX + CHECKSUM_BYTES)
 #define ENCODED_BYTES_MAX ((BINARY_BYTES_MAX * 4 + 2) / 3)
 
-_Static_assert(ENCODED_BYTES_MAX < TOKEN_TEXT_BYTES, "the longest token fits, with a NUL");
-
-static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+_Static_assert(ENCODED_BYTES_MAX + 2 < TOKEN_TEXT_BYTES, "the longest token fits, with padding and a NUL");
 
 static size_t encode_base64(char *text, const uint8_t *binary, size_t bytes)
 {
     size_t length = 0;
-    unsigned bits = 0, pending = 0;
-    for (size_t i = 0; i < bytes; i++) {
-        pending = (pending & 0xff) << 8 | binary[i];
-        for (bits += 8; bits >= 6; bits -= 6)
-            text[length++] = alphabet[pending >> (bits - 6) & 63];
-    }
-    if (bits)
-        text[length++] = alphabet[pending << (6 - bits) & 63];
+    EVP_EncodeBlock((unsigned char *)text, binary, (int)bytes);
+    for (char *at = text; *at && *at != '='; at++, length++)
+        *at = *at == '+' ? '-' : *at == '/' ? '_' : *at;
     text[length] = 0;
     return length;
 }
 
-/** Returns the number of bytes, or 0 if the text is not exactly what encode_base64() would produce. */
+/** Returns the number of bytes, or 0 if the text is not exactly what encode_base64() would produce. Writes up to two
+ *  further bytes. */
 static size_t decode_base64(uint8_t *binary, ProtobufCBinaryData text)
 {
-    size_t bytes = 0;
-    unsigned bits = 0, pending = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        const char *digit = memchr(alphabet, text.data[i], sizeof alphabet - 1);
-        if (!digit)
-            return 0;
-        pending = pending << 6 | (unsigned)(digit - alphabet);
-        bits += 6;
-        if (bits >= 8) {
-            bits -= 8;
-            binary[bytes++] = (uint8_t)(pending >> bits);
-            pending &= (1u << bits) - 1;
-        }
-    }
-    return bits < 6 && pending == 0 ? bytes : 0;
+    char copy[TOKEN_TEXT_BYTES];
+    size_t bytes = text.len * 3 / 4, padded = (text.len + 3) / 4 * 4;
+    for (size_t i = 0; i < padded; i++)
+        copy[i] = i >= text.len ? 'A' : text.data[i] == '-' ? '+' : text.data[i] == '_' ? '/' : (char)text.data[i];
+    if (bytes == 0 || EVP_DecodeBlock(binary, (unsigned char *)copy, (int)padded) < (int)bytes)
+        return 0;
+    return encode_base64(copy, binary, bytes) == text.len && memcmp(copy, text.data, text.len) == 0 ? bytes : 0;
 }
 
 ProtobufCBinaryData token_format(const struct token *token, char text[TOKEN_TEXT_BYTES])
@@ -72,7 +60,7 @@ ProtobufCBinaryData token_format(const struct token *token, char text[TOKEN_TEXT
 
 bool token_parse(struct token *token, enum token_kind kind, ProtobufCBinaryData text)
 {
-    uint8_t binary[BINARY_BYTES_MAX];
+    uint8_t binary[BINARY_BYTES_MAX + 2];
     size_t bytes = text.len <= ENCODED_BYTES_MAX ? decode_base64(binary, text) : 0;
     *token = (struct token){.kind = kind};
     if (bytes <= CHECKSUM_BYTES)
