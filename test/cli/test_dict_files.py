@@ -268,7 +268,8 @@ class Files(unittest.TestCase):
         self.assert_load_fails(
             "a,5\nb,many\n", 'line 2: the value "many" is not of the type', "--format", "csv", "--type", "integer"
         )
-        self.assert_load_fails("a,5\n".encode("utf-16"), "the file is in UTF-16: save it as UTF-8", "--format", "csv")
+        self.assert_load_fails("a,5\n".encode("utf-16"), "it is not in UTF-8: save the file", "--format", "csv")
+        self.assert_load_fails('{"key": "grün", "value": 1}\n'.encode("latin-1"), "line 1: it is not in UTF-8")
         self.assertEqual(self.saved_lines(), ['{"key": "a", "value": "b"}'])
 
     def test_many_entries_load_and_the_last_duplicate_wins(self) -> None:

@@ -60,8 +60,8 @@ class Work(unittest.TestCase):
         for text, encoding, problem in (
             ("Zoë\r\nBen\r\n", "utf-8-sig", ""),
             ("Zoë\rBen\r", "utf-8", ""),
-            ("Zoë\r\nBen\r\n", "utf-16", "UTF-16"),
-            ("Zoë\nBen\n", "utf-16-le", "UTF-16"),
+            ("Zoë\r\nBen\r\n", "utf-16", "line 1: it is not in UTF-8"),
+            ("Zoë\nBen\n", "utf-16-le", "line 1: it is not in UTF-8"),
             ("Ben\nZoë\n", "cp1252", "line 2: it is not in UTF-8"),
         ):
             with self.subTest(encoding):

@@ -146,32 +146,14 @@ struct job_lines {
     size_t count;
 };
 
-/** Checks that a list is text in UTF-8. */
-static enum cli_exit check_encoding(const struct cli *cli, const char *text, size_t bytes, char separator)
-{
-    size_t before_nul = strlen(text), valid = before_nul < bytes ? before_nul : text_utf8_prefix(text, bytes), line = 1;
-    if (valid == bytes)
-        return CLI_DONE;
-    for (size_t i = 0; i < valid; i++)
-        line += text[i] == separator;
-    return cli_quit(cli, CLI_USAGE, "line %zu: %s; --type data accepts any bytes; nothing was added", line,
-                    text[valid] ? VALUE_NOT_UTF8_TEXT : "it has a byte 0, as in UTF-16: save the file as UTF-8");
-}
-
 /** Splits the text in place. The caller frees the arrays of *lines, also after an error. */
 static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes, const struct put_settings *settings,
                                  struct job_lines *lines)
 {
-    size_t total = 1, mark_bytes;
-    struct err err;
-    if (value_find_byte_order_mark(text, bytes, &mark_bytes, &err) != MCOMP_OK)
-        return cli_quit(cli, CLI_USAGE, "%s; nothing was added", err.text);
+    size_t total = 1, mark_bytes = value_measure_byte_order_mark(text, bytes);
     text += mark_bytes;
     bytes -= mark_bytes;
     const char separator = memchr(text, '\n', bytes) ? '\n' : '\r';
-    enum cli_exit code = settings->type == VALUE_DATA ? CLI_DONE : check_encoding(cli, text, bytes, separator);
-    if (code != CLI_DONE)
-        return code;
     for (size_t i = 0; i < bytes; i++)
         total += text[i] == separator;
     lines->values = calloc(total, sizeof *lines->values);
@@ -183,6 +165,9 @@ static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes
         char *newline = memchr(text, separator, (size_t)(limit - text)), *end = newline ? newline : limit;
         size_t length = (size_t)(end - text) - (end > text && end[-1] == '\r');
         text[length] = '\0';
+        if (settings->type != VALUE_DATA && text_utf8_prefix(text, strlen(text)) < length)
+            return cli_quit(cli, CLI_USAGE,
+                            "line %zu: " VALUE_NOT_UTF8_TEXT "; --type data accepts any bytes; nothing was added", line);
         if (length > 0 && !value_parse(text, length, settings->type, &lines->values[lines->count++]))
             return cli_quit(cli, CLI_USAGE, "line %zu is not of the type given by --type; nothing was added", line);
         text = end + 1;

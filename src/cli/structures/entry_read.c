@@ -390,6 +390,8 @@ static enum mcomp_status read_json(struct entry_reader *reader, struct mcomp_dic
         if (status != MCOMP_OK || (!*more && reader->lines == lines)) /* End of file. */
             return status;
     } while (!*more);
+    if (text_utf8_prefix(reader->text, strlen(reader->text)) < reader->bytes)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, VALUE_NOT_UTF8_TEXT);
     if (reader->text[blank] == '[')
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "it begins a list: write each entry on a line of its own, as with jq -c '.[]'");
@@ -604,10 +606,12 @@ enum mcomp_status entry_reader_open(struct entry_reader *reader, int fd, const s
                                     .verbatim = options->verbatim,
                                     .no_header = options->no_header,
                                     .is_first_row = true};
-    while (reader->end < 3 && fill_buffer(reader)) {
+    while (reader->end < 4 && fill_buffer(reader)) {
     }
-    if (value_find_byte_order_mark(reader->buffer, reader->end, &reader->at, err) != MCOMP_OK)
-        return err->code;
+    /* A file that does not even begin with a character would fail with a misleading error about its syntax. */
+    if (reader->end > 0 && text_utf8_prefix((const char *)reader->buffer, reader->end) == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, VALUE_NOT_UTF8_TEXT);
+    reader->at = value_measure_byte_order_mark(reader->buffer, reader->end);
     if (options->format == ENTRY_JSON) {
         bool known, one_object = is_single_json_object(reader, &known);
         while (!known && reader->end - reader->at < ENTRY_READ_BYTES && fill_buffer(reader))

@@ -165,13 +165,9 @@ static int read_stream(FILE *file, char **text, size_t *bytes)
     return EFBIG;
 }
 
-enum mcomp_status value_find_byte_order_mark(const void *text, size_t bytes, size_t *mark_bytes, struct err *err)
+size_t value_measure_byte_order_mark(const void *text, size_t bytes)
 {
-    *mark_bytes = bytes >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
-    if (bytes >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0))
-        return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "the file is in UTF-16: save it as UTF-8, or convert it with 'iconv -f UTF-16 -t UTF-8'");
-    return MCOMP_OK;
+    return bytes >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
 }
 
 enum cli_exit value_read_file(const struct cli *cli, const char *path, char **text, size_t *bytes)

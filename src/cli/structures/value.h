@@ -40,13 +40,10 @@ bool value_parse_real(const char *text, double *value);
      .offset = offsetof(struct settings, file), \
      .help = "read the value from this file; - is standard input"}
 
-#define VALUE_NOT_UTF8_TEXT \
-    "it is not in UTF-8: save the file as UTF-8, or convert it, as with 'iconv -f WINDOWS-1252 -t UTF-8'"
+#define VALUE_NOT_UTF8_TEXT "it is not in UTF-8: save the file as UTF-8, or convert it with iconv"
 
-/** Sets *mark_bytes to the length of the byte order mark at the start of a text file, or to 0.
- *  Errors: INVALID_ARGUMENT if the file is in UTF-16. */
-MUST_CHECK enum mcomp_status value_find_byte_order_mark(const void *text, size_t bytes, size_t *mark_bytes,
-                                                        struct err *err);
+/** Returns the length of the UTF-8 byte order mark at the start of a text file, or 0. */
+size_t value_measure_byte_order_mark(const void *text, size_t bytes);
 
 /** Reads a file, or standard input if `path` is "-", and appends a NUL. Reports any error. The caller frees *text. */
 enum cli_exit value_read_file(const struct cli *cli, const char *path, char **text, size_t *bytes);
