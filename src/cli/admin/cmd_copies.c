@@ -461,13 +461,7 @@ static enum cli_exit report_teardown(const struct cli *cli, const struct teardow
         if (teardown->done)
             continue;
         code = CLI_FAILED;
-        if (teardown->status == MCOMP_UNIMPLEMENTED)
-            cli_message(
-                cli,
-                "node %" PRIu32
-                ": its server is of an earlier release, which does not know this command: start it with this one",
-                i);
-        else if (teardown->status == MCOMP_OK)
+        if (teardown->status == MCOMP_OK)
             cli_message(cli, "node %" PRIu32 " still has two processes: %s", i, teardown->wait_reason);
         else
             cli_message(cli, "%s", teardown->error.text);

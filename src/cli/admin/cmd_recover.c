@@ -63,7 +63,6 @@ enum node_health { NODE_SERVING, NODE_LOST, NODE_UNREACHABLE };
 
 struct node_report {
     enum node_health health;
-    bool reports_snapshots; /* False for a release 0.1 server, which may have snapshots but cannot report them. */
     struct mcomp_recovery recovery; /* Valid unless the node is unreachable. */
     struct mcomp_error error;       /* Valid if the node is unreachable. */
 };
@@ -88,20 +87,11 @@ static bool is_serving(const struct mcomp_recovery *recovery)
     return recovery->restore_state == MCOMP_RESTORE_STATE_NONE || recovery->restore_state == MCOMP_RESTORE_STATE_BEGUN;
 }
 
-/** Queries a node's recovery state. A release 0.1 server reports only its restore state. Returns false if the node does
- *  not respond. */
+/** Queries a node's recovery state. Returns false if the node does not respond. */
 static bool query_node(struct grid_state *state, uint32_t index, uint32_t timeout_ms)
 {
     struct node_report *node = &state->nodes[index];
-    struct mcomp_node_status node_status;
-    enum mcomp_status status = mcomp_node_recovery(state->grid, index, 1, &node->recovery, timeout_ms, &node->error);
-    node->reports_snapshots = status != MCOMP_UNIMPLEMENTED;
-    if (!node->reports_snapshots) {
-        status = mcomp_node_status(state->grid, index, &node_status, timeout_ms, &node->error);
-        node->recovery = (struct mcomp_recovery){.restore_state = status == MCOMP_OK ? node_status.restore_state
-                                                                                     : MCOMP_RESTORE_STATE_NONE};
-    }
-    return status == MCOMP_OK;
+    return mcomp_node_recovery(state->grid, index, 1, &node->recovery, timeout_ms, &node->error) == MCOMP_OK;
 }
 
 /** A replaced machine does not know which snapshots a restore has abandoned. Passes the latest rollback to each node
@@ -216,11 +206,6 @@ static void explain_state(const struct grid_state *state)
                    units_format_duration(age_ns(node->recovery.lost_ns), age));
         else if (node->health == NODE_LOST)
             printf("node %" PRIu32 " has data from two moments, because a restore was interrupted\n", i);
-        if (node->health != NODE_UNREACHABLE && !node->reports_snapshots)
-            printf(
-                "node %" PRIu32
-                " runs an earlier version, which does not report its snapshots: if it has newer ones, upgrade it first\n",
-                i);
         if (node->health != NODE_UNREACHABLE && node->recovery.missing[0])
             printf("node %" PRIu32
                    " cannot reach %s, whose machine may have a newer snapshot: start it first, if it will come back\n",
@@ -317,7 +302,7 @@ static bool lacks_name_table(const struct grid_state *state, uint32_t node)
     enum mcomp_status status =
         region_listing_fetch(state->grid, &query, &listing, cli_timeout_ms(state->cli), &ignored);
     bool is_absent =
-        status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED;
+        status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND;
     region_listing_free(&listing);
     return is_absent;
 }
@@ -386,9 +371,7 @@ static json_t *state_json(const struct grid_state *state)
             json_object_set_new(object, "snapshot_round", output_json_number(node->recovery.saved_round));
             json_object_set_new(object, "snapshot_cut_utc_ns", output_json_number(node->recovery.saved_cut_ns));
             json_object_set_new(object, "snapshot_problem",
-                                output_json_text(node->reports_snapshots
-                                                     ? node->recovery.saved_problem
-                                                     : "an earlier version, which does not report them"));
+                                output_json_text(node->recovery.saved_problem));
         }
         json_array_append_new(nodes, object);
     }

@@ -147,7 +147,7 @@ static void check_slots(struct findings *findings, const struct region_directory
                  "set max_regions = %" PRIu32 " in mcomp.cfg and restart the servers one at a time, or ", max_slots);
     if (locks > directory->count / 4)
         snprintf(about_locks, sizeof about_locks,
-                 ". %zu look like locks, which need no entry if programs of version 0.5 take them by name, without "
+                 ". %zu look like locks, which need no entry if programs take them by name, without "
                  "find_lock",
                  locks);
     report(
@@ -193,23 +193,13 @@ static void check_directory(struct findings *findings, const struct region_call 
 
 /* ---- all checks ---- */
 
-static void check_servers(struct findings *findings, const struct names_survey *survey)
-{
-    char nodes[NODE_SET_TEXT_BYTES];
-    if (memchr(survey->old_servers.has, true, sizeof survey->old_servers.has))
-        report(findings, GRADE_BAD, "versions",
-               "users have names or read_names, but the server of %s is too old for rights by name, and refuses these "
-               "users: upgrade all servers",
-               node_set_format(&survey->old_servers, nodes));
-}
-
 bool names_check(struct findings *findings, struct mcomp *grid, const struct names_survey *survey, uint32_t timeout_ms)
 {
     struct quota_report quotas = {0}, own = {0};
     struct mcomp_error error;
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = &error};
     enum mcomp_status status = MCOMP_OK;
-    if (survey->is_directory_up && findings->config->security.on && !survey->old_servers.has[mcomp_nodes(grid) - 1]) {
+    if (survey->is_directory_up && findings->config->security.on) {
         status = quota_report_fetch_own(grid, &own, timeout_ms, &error);
         if (status == MCOMP_OK)
             status = quota_report_fetch(grid, NULL, &quotas, timeout_ms, &error);
@@ -223,8 +213,6 @@ bool names_check(struct findings *findings, struct mcomp *grid, const struct nam
                " has the region directory, and does not serve it. Until it does, users "
                "with names cannot open or create anything, and their requests wait on any node that restarts meanwhile",
                mcomp_nodes(grid) - 1);
-    if (survey->file_has_patterns || quotas.count > 0)
-        check_servers(findings, survey);
     check_quotas(findings, &quotas);
     check_overlaps(findings, &quotas);
     if (survey->is_directory_up)

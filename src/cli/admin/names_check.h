@@ -7,7 +7,6 @@
 
 /** What is known about the nodes before the checks. */
 struct names_survey {
-    struct node_set old_servers; /* nodes that do not implement rights by name */
     bool is_directory_up;        /* the directory's node responds, and serves its data */
     bool file_has_patterns;      /* the local mcomp.cfg has a user with `names` or `read_names` */
 };

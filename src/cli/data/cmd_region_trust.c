@@ -45,7 +45,7 @@ static enum mcomp_status clear_flags(const struct region_call *call, struct regi
         result->count ? region_store_entries(call, directory, changed, result->count, &result->raced) : MCOMP_OK;
     if (status != MCOMP_PERMISSION_DENIED)
         return status;
-    /* The node's message is meant for old clients that create regions, and advises an upgrade. */
+    /* The node's message is about changes of the directory in general. */
     (void)err_set(
         &err, status,
         "this user may not trust a suspect region: ask an administrator to check its data, and to run 'mcomp region trust %s'",

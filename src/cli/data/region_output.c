@@ -124,7 +124,7 @@ static bool fill_row(const struct cli *cli, struct table *table, const struct re
     if (!row)
         return false;
     snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%s", info->name);
-    /* Scripts split this column at spaces, and the bash completion of 0.5 expands it. */
+    /* Scripts split this column at spaces, and a shell may expand it. */
     if (cli->out_terminal || !strpbrk(NAME_SHOWN(info->name), " $`<>;&|(){}*?['\"\\"))
         row[COLUMN_NAME].long_text = strdup(NAME_SHOWN(info->name));
     snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "0x%08" PRIx64, info->address);

@@ -261,7 +261,7 @@ static void check_memory(struct doctor *doctor, const struct checked_process *pa
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_recovery *recovery = &patients[i].recovery;
         known += patients[i].has_recovery;
-        if (!patients[i].has_recovery && patients[i].status == MCOMP_OK && patients[i].recovery_error.status != MCOMP_UNIMPLEMENTED)
+        if (!patients[i].has_recovery && patients[i].status == MCOMP_OK)
             find_at(doctor, i, patients[i].restore_state == MCOMP_RESTORE_STATE_LOST ? GRADE_BAD : GRADE_HINT, "memory", "not checked: %s; %s",
                     patients[i].recovery_error.text, patients[i].restore_state == MCOMP_RESTORE_STATE_LOST ? "the node lost its memory: see 'mcomp recover'"
                                                                                                            : "check its disk, or use a longer --timeout");
@@ -363,7 +363,7 @@ static void check_copies(struct doctor *doctor, const struct checked_process *pa
         find(doctor, GRADE_OK, "copies", "%" PRIu32 " of %" PRIu32 " nodes have two%s", well, count,
              doctor->view->can_lose_machine ? ", and survive the loss of a machine" : "");
     if (doctor->view->is_untested)
-        find(doctor, GRADE_HINT, "health", "whether the grid survives the loss of a machine is unknown, because " UNTESTED_TEXT ": upgrade or restart them");
+        find(doctor, GRADE_HINT, "health", "whether the grid survives the loss of a machine is unknown, because " UNTESTED_TEXT ": restart them");
 }
 
 #define UNMARKED_MS 10000u /* marks are made about once a second */
@@ -437,7 +437,7 @@ static void check_standby(struct doctor *doctor, const struct checked_process *p
     const uint32_t node = patient->node;
     if (patient->status != MCOMP_OK && !is_denied(patient))
         find_at(doctor, node, GRADE_HINT, "standby", "the machine of %s is not checked: %s", patient->name,
-                patient->status == MCOMP_UNIMPLEMENTED ? "it runs, but is starting, waits for the council, or needs an upgrade to version 0.5"
+                patient->status == MCOMP_UNIMPLEMENTED ? "it runs, but is starting, or waits for the council"
                                                        : patient->error.text);
     if (doctor->view->survey.state[node][patient->copy.second].is_state_unsafe)
         find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "memory",
@@ -657,13 +657,11 @@ static bool is_serving(const struct checked_process *patient)
 }
 
 /** Returns false if some regions may be hidden from this user. */
-static bool check_names(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
+static bool check_names(struct doctor *doctor, const struct checked_process *patients)
 {
     struct names_survey survey = {.is_directory_up = is_serving(&patients[doctor->config->nodes - 1])};
     struct config file;
     struct err ignored;
-    for (uint32_t i = 0; i < count; i++)
-        survey.old_servers.has[i] = patients[i].lacks_names;
     if (!doctor->cli->connect && doctor->config->security.on && config_load(&file, doctor->cli->config_path, NULL, &ignored) == MCOMP_OK) {
         survey.file_has_patterns = config_has_patterns(&file);
         config_free(&file);
@@ -721,7 +719,7 @@ static enum cli_exit examine(struct doctor *doctor)
         check_oplog(doctor, &patients[i]);
     check_network(doctor, patients, count);
     check_snapshots(doctor, patients, count);
-    check_structures(doctor, patients, count, check_names(doctor, patients, count));
+    check_structures(doctor, patients, count, check_names(doctor, patients));
     for (uint32_t i = 0; i < count; i++)
         mcomp__snapshot__v1__response__free_unpacked(patients[i].round, NULL);
     return findings_print(&doctor->findings, doctor->cli);

@@ -47,7 +47,6 @@ struct checked_process {
     uint64_t oplog_dropped;       /* Lines missing from the operation log. */
     uint64_t delay_ns;            /* The server's longest recent wait for a CPU. */
     enum mcomp_restore_state restore_state;
-    bool lacks_names;                 /* The server is too old for rights by name. */
     uint64_t request_ns, response_ns; /* When the diagnosis was requested and received, since 1970. */
     exchange_response *round;         /* Owned. The status of the snapshot process, or NULL. */
     char snapshot_problem[ERR_TEXT_BYTES];

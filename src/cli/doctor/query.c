@@ -65,8 +65,6 @@ static void query_server(struct checked_process *process, uint32_t timeout_ms)
         process->oplog_dropped = status.oplog_dropped;
         process->restore_state = status.restore_state;
     }
-    process->lacks_names = process->security.secure && !is_denied(process) &&
-                           quota_is_unimplemented(doctor->grid, process->node, timeout_ms);
     growth_query(doctor->grid, process->node, &doctor->growth[process->node], timeout_ms);
     query_delay_and_journal(process, doctor->grid, timeout_ms);
     uint32_t code = 0;

@@ -128,13 +128,7 @@ static enum cli_exit report_errors(const struct cli *cli, const struct clients_q
         enum mcomp_status status = query[i].status;
         if (status == MCOMP_OK)
             continue;
-        if (status == MCOMP_UNIMPLEMENTED)
-            cli_message(cli,
-                        "node %" PRIu32
-                        ": its server is of an earlier release, which does not know this command: upgrade it",
-                        query[i].node);
-        else
-            cli_message(cli, "%s", query[i].error.text);
+        cli_message(cli, "%s", query[i].error.text);
         if (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED)
             code = CLI_UNREACHABLE;
         else if (code == CLI_DONE)

@@ -50,9 +50,7 @@ static enum mcomp_status wait_until_safe(struct check *self, const struct cli *c
             preflight_query(&self->state, &self->plan, cli_timeout_ms(cli));
             code = preflight_check_copies(&self->state, &self->plan, err);
         }
-        if (code == MCOMP_UNIMPLEMENTED)
-            err_append(err, ". Upgrade all machines, or fetch the snapshots that you need and skip this check");
-        if (code == MCOMP_OK || code == MCOMP_UNIMPLEMENTED || code == MCOMP_PERMISSION_DENIED ||
+        if (code == MCOMP_OK || code == MCOMP_PERMISSION_DENIED ||
             clock_mono_ns() - start_ns >= wait_ns)
             return code;
         if (strcmp(reported, err->text) != 0)

@@ -345,7 +345,7 @@ static bool has_same_rights(const struct process_state *a, const struct process_
 }
 
 /** Returns the process whose rights are most likely current: it has the most revocations, and then the most processes
- *  that agree. Returns NULL during a rollout. Servers before 0.8 do not count, since they cannot show a rollout. */
+ *  that agree. Returns NULL during a rollout. */
 static const struct process_state *find_current_rights(const struct grid_view *view)
 {
     const struct process_state *best = NULL;

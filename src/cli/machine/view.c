@@ -130,8 +130,6 @@ static void query_layout(struct grid_view *view, uint32_t timeout_ms)
         if (view->survey.outage[node].status != MCOMP_OK || pair[0].is_redacted || pair[1].is_redacted)
             continue;
         request.layout = true;
-        request.peers = &node; /* so that a server of 0.5 probes no others */
-        request.n_peers = 1;
         (void)!call_node(view->grid, WIRE_OP_DIAGNOSE, node, &request, handle_layout, view, timeout_ms, &ignored);
         return;
     }

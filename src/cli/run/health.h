@@ -16,7 +16,7 @@ enum health_settling { HEALTH_SETTLING_UNKNOWN, HEALTH_UNSETTLED, HEALTH_SETTLED
 
 struct health_report {
     uint8_t state[DAEMONS_MAX]; /* enum health_state, indexed like process_get_daemon() */
-    uint8_t settling;           /* enum health_settling; supervisors before 0.6 omit it */
+    uint8_t settling;           /* enum health_settling */
 };
 
 /** Identifies one `mcomp run` on this machine. */

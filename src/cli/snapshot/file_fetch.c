@@ -95,17 +95,11 @@ static enum mcomp_status create_temp_directory(const char *name, struct err *err
 
 /* ---- points in time ---- */
 
-/* Error message with which snapshot processes up to version 0.2 reject a point in time. */
-#define NO_SNAPSHOT "this is not a snapshot of the grid"
-
 /** Sets *err to the reason why a node cannot provide point-in-time data. */
 static enum mcomp_status set_time_error(const struct node_query *node, uint32_t number, struct err *err)
 {
-    if (node->response || node->err.code == MCOMP_UNIMPLEMENTED || strstr(node->err.text, NO_SNAPSHOT))
-        return err_set(err, MCOMP_UNIMPLEMENTED,
-                       "the snapshot process of node %" PRIu32
-                       " runs an earlier version, which does not show the past: upgrade it",
-                       number);
+    if (node->response)
+        return err_set(err, MCOMP_DATA_LOSS, "the snapshot process of node %" PRIu32 " sent no data: see its log", number);
     *err = node->err;
     return err->code;
 }

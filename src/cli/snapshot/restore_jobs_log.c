@@ -107,7 +107,7 @@ static enum mcomp_status check_key(struct restore *restore, struct mcomp_jobs *j
         mcomp_jobs_get_by_key(jobs, job->key.data, job->key.len, &holder, timeout_ms(restore), &restore->error);
     *keeps_key = status == MCOMP_NOT_FOUND || (status == MCOMP_OK && holder.job.state == MCOMP_JOB_FAILED);
     mcomp_value_free(&holder.job.value);
-    return status == MCOMP_NOT_FOUND || status == MCOMP_UNIMPLEMENTED ? MCOMP_OK : status;
+    return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
 }
 
 /** Enqueues the job and records the progress in one transaction, so that no job is moved twice. */

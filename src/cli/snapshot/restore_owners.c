@@ -11,7 +11,7 @@ enum cli_exit restore_owners_fetch(const struct cli *cli, struct mcomp *grid, st
     struct mcomp_error error;
     enum mcomp_status status = quota_report_fetch(grid, NULL, users, cli_timeout_ms(cli), &error);
     /* Without patterns, restoring a range must not depend on the directory's node. */
-    if (status == MCOMP_OK || status == MCOMP_UNIMPLEMENTED || file_patterns_check(cli) == FILE_PATTERNS_NONE)
+    if (status == MCOMP_OK || file_patterns_check(cli) == FILE_PATTERNS_NONE)
         return CLI_DONE;
     cli_message(
         cli,

@@ -42,7 +42,7 @@ static enum cli_exit load_snapd_config(const struct cli *cli, struct config *con
     struct mcomp *grid;
     if (!cli->connect)
         return snapshot_configure(cli, config) == MCOMP_OK ? CLI_DONE : CLI_FAILED;
-    /* A file also works while the servers are down, with old servers, and with forwarded ports. */
+    /* A file also works while the servers are down, and with forwarded ports. */
     if (cli_load_matching_file(cli, config))
         return CLI_DONE;
     enum cli_exit code = cli_connect(cli);

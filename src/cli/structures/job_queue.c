@@ -26,22 +26,6 @@ enum cli_exit job_queue_open(const struct cli *cli, struct mcomp *grid, const ch
     return status == MCOMP_OK ? CLI_DONE : job_queue_report_open_error(cli, name, &error);
 }
 
-struct job_search {
-    uint64_t number;
-    mcomp_job_info_visitor visitor;
-    void *arg;
-    bool found;
-};
-
-static void visit_if_wanted(void *arg, const struct mcomp_job_info *info)
-{
-    struct job_search *search = arg;
-    if (info->job.number != search->number || search->found)
-        return;
-    search->found = true;
-    search->visitor(search->arg, info);
-}
-
 enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcomp_job_info_visitor visitor, void *arg,
                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
@@ -50,18 +34,7 @@ enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcom
     if (status == MCOMP_OK)
         visitor(arg, &info);
     mcomp_value_free(&info.job.value);
-    if (status != MCOMP_UNIMPLEMENTED)
-        return status;
-    struct job_search search = {.number = number, .visitor = visitor, .arg = arg};
-    uint64_t cursor = 0;
-    do
-        status = mcomp_jobs_list(jobs, 0, JOB_QUEUE_PAGE_JOBS, &cursor, visit_if_wanted, &search, timeout_ms, error);
-    while (status == MCOMP_OK && cursor && !search.found);
-    if (search.found || status != MCOMP_OK)
-        return search.found ? MCOMP_OK : status;
-    *error = (struct mcomp_error){.status = MCOMP_NOT_FOUND, .node = MCOMP_NO_NODE};
-    (void)snprintf(error->text, sizeof error->text, "there is no job %" PRIu64, number);
-    return MCOMP_NOT_FOUND;
+    return status;
 }
 
 const char *job_state_name(enum mcomp_job_state state)

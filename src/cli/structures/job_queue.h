@@ -37,7 +37,7 @@ enum cli_exit job_queue_report_open_error(const struct cli *cli, const char *nam
 /** Opens an existing queue. Reports any error. On CLI_DONE, the caller must close *jobs. */
 enum cli_exit job_queue_open(const struct cli *cli, struct mcomp *grid, const char *name, struct mcomp_jobs **jobs);
 
-/** Calls `visitor` for the job with this number. Scans the queue if its node cannot look up jobs. Errors: those of
+/** Calls `visitor` for the job with this number. Errors: those of
  *  mcomp_jobs_get(). */
 MUST_CHECK enum mcomp_status job_queue_visit(struct mcomp_jobs *jobs, uint64_t number, mcomp_job_info_visitor visitor,
                                              void *arg, uint32_t timeout_ms, struct mcomp_error *error);

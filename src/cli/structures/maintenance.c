@@ -9,34 +9,29 @@
 
 #define PASSES_MAX 20u /* A pass is repeated if a part grows, migrates or is split meanwhile. */
 
-struct part_progress {
-    Mcomp__V1__Maintenance request; /* The next request. */
-    bool is_supported;
-};
-
 static bool handle_result(const struct query *query, const Mcomp__V1__Response *response)
 {
-    struct part_progress *progress = query->arg;
+    Mcomp__V1__Maintenance *request = query->arg;
     const Mcomp__V1__MaintenanceResult *result = response->open_part->maintenance;
-    progress->is_supported = result != NULL;
-    progress->request.block = result ? result->next_block : 0;
-    return true;
+    request->block = result ? result->next_block : 0;
+    return result != NULL;
 }
 
+/** Sends the request, and advances it to the next block. */
 static enum mcomp_status send_request(const struct region_call *call, struct mcomp_region *region,
-                                      struct part_progress *progress)
+                                      Mcomp__V1__Maintenance *request)
 {
     Mcomp__V1__OpenPart open = MCOMP__V1__OPEN_PART__INIT;
     Mcomp__V1__Part part = MCOMP__V1__PART__INIT;
     part.address = region->info.address;
     open.part = &part;
-    open.maintenance = &progress->request;
+    open.maintenance = request;
     uint32_t node = (uint32_t)(part.address / mcomp_segment_size(call->grid));
     uint64_t deadline_ns = region_io_deadline_ns(call->grid, call->timeout_ms);
     struct mcomp_region_info info = region->info;
     enum mcomp_status status;
     do {
-        struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_result, progress);
+        struct query query = query_create(WIRE_OP_OPEN_PART, &open, handle_result, request);
         struct submission submission = {.kind = WIRE_OP_OPEN_PART, .node = node, .query = &query};
         /* The part can shrink at any time, so confirm only its start, and then use its current length. */
         status = place_confirm(region, part.address, 1, call->timeout_ms, call->error);
@@ -47,23 +42,20 @@ static enum mcomp_status send_request(const struct region_call *call, struct mco
         if (status == MCOMP_PERMISSION_DENIED)
             status = region_explain_denial(call, &info);
     } while (status == MCOMP_ABORTED && clock_mono_ns() < deadline_ns);
-    if (status == MCOMP_OK && !progress->is_supported)
-        return error_set(call->error, MCOMP_UNIMPLEMENTED, 0, node,
-                         "node %u runs an older version: upgrade the servers first", node);
     return status;
 }
 
 static enum mcomp_status maintain_part(const struct region_call *call, const struct region_entry *entry,
                                        const Mcomp__V1__Maintenance *request)
 {
-    struct part_progress progress = {.request = *request};
+    Mcomp__V1__Maintenance next = *request;
     struct mcomp_region *region;
     enum mcomp_status status = region_new_handle(call, entry, &region);
     if (status != MCOMP_OK)
         return status;
     do
-        status = send_request(call, region, &progress);
-    while (status == MCOMP_OK && progress.request.block != 0);
+        status = send_request(call, region, &next);
+    while (status == MCOMP_OK && next.block != 0);
     mcomp_region_close(region);
     return status;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Sends OpenPart.maintenance to the parts of a structure. Errors: UNIMPLEMENTED if a node is older than 0.5. */
+/** Sends OpenPart.maintenance to the parts of a structure. */
 #ifndef CLI_STRUCTURES_MAINTENANCE_H
 #define CLI_STRUCTURES_MAINTENANCE_H
 

@@ -208,8 +208,8 @@ static void report_fixed_sizes(struct checker *checker, const struct region_dire
     }
     if (has_older)
         checker->report(checker->arg, STRUCTURE_GRADE_HINT, "capacity",
-                        "dictionaries and queues from before version 0.5 keep their memory when they are emptied: once "
-                        "all servers are upgraded, run 'mcomp region shrink'");
+                        "dictionaries and queues from before version 0.5 keep their memory when they are emptied: "
+                        "run 'mcomp region shrink'");
 }
 
 /** Reports a dictionary whose parts do not cover each key once. */

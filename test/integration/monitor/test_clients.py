@@ -158,63 +158,6 @@ class Unsecured(unittest.TestCase):
         with_timeout_option(self, lambda time_out: self.assertIn(" here ", check(time_out, "clients")))
         with_timeout_option(self, lambda time_out: check(time_out, "clients", "end", "127.0.0.1"))
 
-    def test_a_server_of_an_earlier_release(self) -> None:
-        """An old server treats these operations as unknown. A proxy simulates that by changing their field numbers."""
-        with OldReleaseProxy(self.grid.port(1)) as proxy:
-            config = self.grid.path("mixed.cfg")
-            with open(self.grid.config, encoding="utf-8") as file, open(config, "w", encoding="utf-8") as mixed:
-                mixed.write(file.read().replace(f":{self.grid.port(1)}", f":{proxy.port}"))
-            for arguments in (("clients",), ("clients", "end", "127.0.0.1:1")):
-                done = subprocess.run(
-                    [program("mcomp"), "--config", config, "--timeout", PATIENCE, *arguments],
-                    capture_output=True,
-                    text=True,
-                    check=False,
-                    env=dict(os.environ, MCOMP_LOCAL="no"),
-                )
-                self.assertEqual(done.returncode, 1)
-                self.assertIn(
-                    "node 1: its server is of an earlier release, which does not know this command: upgrade it",
-                    done.stderr,
-                )
-                self.assertTrue(arguments[1:] or " mcomp/" in done.stdout)
-
-
-class OldReleaseProxy:
-    """A proxy to a node's port that turns ClientsQuery and EndClients into unknown operations."""
-
-    def __init__(self, port: int) -> None:
-        self.to = port
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        self.sockets: list[socket.socket] = []
-
-    def __enter__(self) -> OldReleaseProxy:
-        threading.Thread(target=self.accept, daemon=True).start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for each in (self.listener, *self.sockets):
-            with contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
-            each.close()
-
-    def accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                client, _ = self.listener.accept()
-                server = socket.create_connection(("127.0.0.1", self.to))
-                self.sockets += [client, server]
-                threading.Thread(target=self.copy, args=(client, server), daemon=True).start()
-                threading.Thread(target=self.copy, args=(server, client), daemon=True).start()
-
-    def copy(self, source: socket.socket, to: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                # fields 60 and 61 become 99
-                to.sendall(data.replace(b"\xe2\x03", b"\x9a\x06").replace(b"\xea\x03", b"\x9a\x06"))
-            to.shutdown(socket.SHUT_WR)
-
 
 class Secured(unittest.TestCase):
     """An administrator finds and disconnects an abusive user."""
