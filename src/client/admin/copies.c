@@ -1,11 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Queries and controls the two copies of a node, and the processes that hold them. */
-#include "client/admin/copies.h"
-
 #include <string.h>
 
 #include "base/text.h"
-#include "client/call.h"
+#include "client/admin/status.h"
 
 #define WAITS_BYTES 256u
 
@@ -16,35 +14,25 @@ static enum mcomp_copy_role convert_role(Mcomp__V1__CopyRole role)
     return (unsigned)role <= MCOMP_COPY_ROLE_FILLING ? (enum mcomp_copy_role)role : MCOMP_COPY_ROLE_WAITING;
 }
 
-struct copy_output {
-    struct mcomp_copy_state *state;
-    uint32_t *reason;
-};
-
-static bool handle_copy_status(const struct query *query, const Mcomp__V1__Response *response)
+void copy_state_from_wire(struct mcomp_copy_state *to, const Mcomp__V1__StatusResult *from)
 {
-    const struct copy_output *output = query->arg;
-    struct mcomp_copy_state *to = output->state;
-    const Mcomp__V1__StatusResult *from = response->node_status;
-    *output->reason = from->copy_reason;
     *to = (struct mcomp_copy_state){.role = convert_role(from->copy_role),
                                     .second = from->second_process,
                                     .copies = from->copies,
                                     .filled = from->copy_filled};
     text_show(to->text, sizeof to->text, from->copy_text, strlen(from->copy_text));
-    return true;
 }
 
-enum mcomp_status copy_query(struct mcomp *grid, uint32_t node, struct mcomp_copy_state *state, uint32_t *reason,
-                             uint32_t timeout_ms, struct mcomp_error *error)
+static bool handle_copy_status(const struct query *query, const Mcomp__V1__Response *response)
 {
-    return node_status_query(grid, node, handle_copy_status, &(struct copy_output){state, reason}, timeout_ms, error);
+    copy_state_from_wire(query->arg, response->node_status);
+    return true;
 }
 
 enum mcomp_status mcomp_node_copy(struct mcomp *grid, uint32_t node, struct mcomp_copy_state *state,
                                   uint32_t timeout_ms, struct mcomp_error *error)
 {
-    return copy_query(grid, node, state, &(uint32_t){0}, timeout_ms, error);
+    return node_status_query(grid, node, handle_copy_status, state, timeout_ms, error);
 }
 
 struct end_copies_output {

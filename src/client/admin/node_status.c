@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "client/admin/diagnose.h"
+#include "client/admin/status.h"
 #include "client/call.h"
 #include "mcomp_look.h"
 #include "mcomp_txn.h"
@@ -36,15 +37,21 @@ static bool take_status(const struct query *query, const Mcomp__V1__Response *re
     return !question->take || question->take(&asked, response);
 }
 
-enum mcomp_status node_status_query(struct mcomp *grid, uint32_t node, query_taker *take, void *arg, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status node_status_request(struct mcomp *grid, uint32_t node, Mcomp__V1__StatusQuery *request, query_taker *take, void *arg, uint32_t timeout_ms,
+                                      struct mcomp_error *error)
 {
     struct status_question question = {.grid = grid, .node = node, .take = take, .arg = arg};
-    Mcomp__V1__StatusQuery wanted = MCOMP__V1__STATUS_QUERY__INIT;
-    enum mcomp_status status = call_node(grid, WIRE_OP_STATUS, node, &wanted, take_status, &question, timeout_ms, error);
+    enum mcomp_status status = call_node(grid, WIRE_OP_STATUS, node, request, take_status, &question, timeout_ms, error);
     if (status == MCOMP_OK && question.is_other)
         return error_set(error, MCOMP_FAILED_PRECONDITION, 0, node, "node %" PRIu32 " (%s): configurations differ: this address belongs to %s", node,
                          mcomp_node_address(grid, node), question.who);
     return status;
+}
+
+enum mcomp_status node_status_query(struct mcomp *grid, uint32_t node, query_taker *take, void *arg, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
+    return node_status_request(grid, node, &request, take, arg, timeout_ms, error);
 }
 
 /* ---- operations and restores ---- */
@@ -193,6 +200,15 @@ static bool copy_journal_warning(const struct query *query, const Mcomp__V1__Res
 enum mcomp_status mcomp_node_journal_warning(struct mcomp *grid, uint32_t node, char text[256], uint32_t timeout_ms, struct mcomp_error *error)
 {
     return node_status_query(grid, node, copy_journal_warning, text, timeout_ms, error);
+}
+
+void node_status_decode(const struct query *query, const Mcomp__V1__Response *response, struct mcomp_node_status *status, struct mcomp_security *security,
+                        struct mcomp_journal *journal, struct mcomp_disks *disks)
+{
+    take(&(struct query){.arg = status, .sent_ns = query->sent_ns}, response);
+    take_security(&(struct query){.arg = security}, response);
+    take_journal(&(struct query){.arg = journal}, response);
+    copy_disks(&(struct query){.arg = disks}, response);
 }
 
 /* ---- prepared transactions ---- */
