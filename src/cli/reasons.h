@@ -7,11 +7,16 @@
 #include "config/config.h"
 #include "mcomp.h"
 
-/** Returns `code`, which came with `text`. Servers before 0.8 send 0, and then the code is derived from the text. */
-enum reason reason_resolve(uint32_t code, const char *text);
-
 /** Returns the reason for `error`, with which a call to `node` has just failed, if no connection could be opened. */
 enum reason reason_of_error(const struct mcomp *grid, uint32_t node, const struct mcomp_error *error);
+
+#define REASON_MARKED_BYTES (ERR_TEXT_BYTES + 1)
+
+/** Copies a message. If messages with this reason end with a remedy, puts REMEDY (findings.h) before it. */
+const char *reason_mark_remedy(enum reason reason, const char *text, char marked[REASON_MARKED_BYTES]);
+
+/** The same with a buffer that lives until the end of the enclosing block. */
+#define MARK_REMEDY(reason, text) reason_mark_remedy(reason, text, (char[REASON_MARKED_BYTES]){0})
 
 /** Returns true if a MigrationStatus.problem is about this region. The name has no field of its own. */
 bool reason_names_region(const char *problem, const char *region);

@@ -8,15 +8,12 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/parallel.h"
 #include "base/units.h"
 #include "cli/admin/processes.h"
 #include "cli/commands.h"
 #include "cli/inspect/copies.h"
 #include "cli/inspect/journal_state.h"
 #include "cli/output/output.h"
-#include "cli/reasons.h"
-#include "client/admin/copies.h"
 #include "client/handle.h"
 #include "mcomp_look.h"
 
@@ -52,89 +49,61 @@ static const struct arg_spec operands[] = {
 
 /* ---- showing the state ---- */
 
-/** Replication state of one server process. */
-struct process_report {
-    struct mcomp *grid; /* Borrowed handle for either the home or the second processes. */
-    uint32_t node;
-    uint32_t timeout_ms;
-    enum mcomp_status status;
-    struct mcomp_copy_state state;
-    enum reason reason;           /* The code for state.text. */
-    struct mcomp_journal journal; /* Zero if it has none. */
-    struct mcomp_disks disks;
-    bool is_lost; /* It is the primary, has no backup, and lost its memory. */
-    struct mcomp_error error;
-};
-
-static void *query_process(void *arg)
+/* Processes are numbered 2 * node + side, so that i ^ 1 is the partner of i. */
+static struct process_state *get_process(const struct process_survey *survey, uint32_t i)
 {
-    struct process_report *process = arg;
-    uint32_t code;
-    process->status =
-        copy_query(process->grid, process->node, &process->state, &code, process->timeout_ms, &process->error);
-    process->reason = process->status == MCOMP_OK ? reason_resolve(code, process->state.text) : REASON_NONE;
-    struct mcomp_error ignored;
-    if (process->status != MCOMP_OK ||
-        mcomp_node_journal(process->grid, process->node, &process->journal, process->timeout_ms, &ignored) != MCOMP_OK)
-        process->journal = (struct mcomp_journal){0};
-    if (!process->journal.state ||
-        mcomp_node_disks(process->grid, process->node, &process->disks, process->timeout_ms, &ignored) != MCOMP_OK)
-        process->disks = (struct mcomp_disks){0};
-    struct mcomp_node_status status;
-    process->is_lost =
-        process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_PRIMARY && process->state.copies < 2 &&
-        mcomp_node_status(process->grid, process->node, &status, process->timeout_ms, &ignored) == MCOMP_OK &&
-        status.restore_state == MCOMP_RESTORE_STATE_LOST;
-    return NULL;
+    return &survey->state[i / 2][i % 2];
 }
 
-/** Corrects the role of each backup that its primary has dropped. One that was cut off from the council does not know
- *  that yet. `processes` holds (home, second) pairs. */
-static void mark_dropped_backups(struct process_report *processes, uint32_t count)
+/** Queries the processes, and corrects the role of each backup that its primary has dropped. */
+static void query_processes(struct process_survey *survey, uint32_t nodes, uint32_t timeout_ms)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        struct mcomp_copy_state *state = &processes[i].state;
-        const struct process_report *partner = &processes[i ^ 1u];
-        if (state->role == MCOMP_COPY_ROLE_BACKUP && partner->status == MCOMP_OK &&
-            partner->state.role == MCOMP_COPY_ROLE_PRIMARY && partner->state.copies < 2) {
-            state->role = MCOMP_COPY_ROLE_WAITING;
-            snprintf(state->text, sizeof state->text, "it is not in sync: the node's other process serves without it");
+    process_survey_query_pairs(survey, nodes, timeout_ms);
+    for (uint32_t i = 0; i < 2 * nodes; i++) {
+        struct mcomp_copy_state *copy = &get_process(survey, i)->copy;
+        if (process_is_dropped(get_process(survey, i), get_process(survey, i ^ 1u))) {
+            copy->role = MCOMP_COPY_ROLE_WAITING;
+            snprintf(copy->text, sizeof copy->text, "it is not in sync: the node's other process serves without it");
         }
     }
 }
 
-static const char *role_name(const struct process_report *process)
+/** Returns true if the process is the primary, has no backup, and lost its memory. */
+static bool is_lost(const struct process_state *process)
 {
-    return process->status != MCOMP_OK ? "unreachable" : copies_role_name(process->state.role);
+    return process->copy.role == MCOMP_COPY_ROLE_PRIMARY && !process_has_backup(process) &&
+           process->status.restore_state == MCOMP_RESTORE_STATE_LOST;
+}
+
+static const char *role_name(const struct process_state *process)
+{
+    return process->has_responded ? copies_role_name(process->copy.role) : "unreachable";
 }
 
 /** Returns the bytes that process `i` has received while resyncing, as reported by its primary, or 0 if unknown or not
- *  resyncing.
- *  `processes` holds (home, second) pairs. */
-static uint64_t resynced_bytes(const struct process_report *processes, uint32_t i)
+ *  resyncing. */
+static uint64_t resynced_bytes(const struct process_survey *survey, uint32_t i)
 {
-    const struct process_report *process = &processes[i], *partner = &processes[i ^ 1u];
-    bool filling = process->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_FILLING;
-    return filling && partner->status == MCOMP_OK ? partner->state.filled : 0;
+    return get_process(survey, i)->copy.role == MCOMP_COPY_ROLE_FILLING ? get_process(survey, i ^ 1u)->copy.filled : 0;
 }
 
 /** Returns a description of the process's problem, or "" if it is healthy. */
-static const char *problem_text(const struct process_report *process, const struct process_report *partner)
+static const char *problem_text(const struct process_state *process, const struct process_state *partner)
 {
-    if (process->status != MCOMP_OK)
+    if (!process->has_responded)
         return process->error.text;
-    if (process->is_lost)
+    if (is_lost(process))
         return "it lost its memory and refuses requests: run 'mcomp recover'";
-    if (partner->is_lost && process->state.role == MCOMP_COPY_ROLE_WAITING &&
+    if (is_lost(partner) && process->copy.role == MCOMP_COPY_ROLE_WAITING &&
         process->journal.state == MCOMP_JOURNAL_STATE_WHOLE)
         return "it keeps its older copy until the node is recovered";
     /* A process that gets no records cannot tell that its primary is running, and would advise replacing it. */
-    if (partner->status == MCOMP_OK && process->state.role == MCOMP_COPY_ROLE_WAITING &&
-        (process->reason == REASON_PRIMARY_DOWN || process->reason == REASON_STALE_COPY))
+    if (partner->has_responded && process->copy.role == MCOMP_COPY_ROLE_WAITING &&
+        (process->role_reason == REASON_PRIMARY_DOWN || process->role_reason == REASON_STALE_COPY))
         return "it is not in sync, and is waiting for the node's other process to connect";
-    if (process->state.role != MCOMP_COPY_ROLE_BACKUP)
-        return process->state.text;
-    bool is_unused = process->journal.state == MCOMP_JOURNAL_STATE_FIRST && partner->status == MCOMP_OK &&
+    if (process->copy.role != MCOMP_COPY_ROLE_BACKUP)
+        return process->copy.text;
+    bool is_unused = process->journal.state == MCOMP_JOURNAL_STATE_FIRST && partner->has_responded &&
                      partner->journal.state == MCOMP_JOURNAL_STATE_NONE;
     return is_unused ? "its journal is not used until the node's other process has one too" : "";
 }
@@ -147,15 +116,15 @@ static const struct table_column columns[COLUMNS] = {{.title = "NODE", .right = 
                                                      {.title = "JOURNAL"},
                                                      {.title = "SYNC", .right = true}};
 
-static bool has_any_journal(const struct process_report *processes, uint32_t count)
+static bool has_any_journal(const struct process_survey *survey)
 {
-    for (uint32_t i = 0; i < count; i++)
-        if (processes[i].journal.state != MCOMP_JOURNAL_STATE_NONE)
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++)
+        if (get_process(survey, i)->journal.state != MCOMP_JOURNAL_STATE_NONE)
             return true;
     return false;
 }
 
-static void fill_journal(struct table_cell *row, const struct process_report *process)
+static void fill_journal(struct table_cell *row, const struct process_state *process)
 {
     const struct mcomp_journal *journal = &process->journal;
     char time[UNITS_TEXT_BYTES];
@@ -165,42 +134,41 @@ static void fill_journal(struct table_cell *row, const struct process_report *pr
              journal->syncs ? units_format_duration(process->disks.sync_ns / journal->syncs, time) : "-");
 }
 
-static bool fill_table(struct table *table, const struct process_report *processes, uint32_t count)
+static bool fill_table(struct table *table, const struct process_survey *survey)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        const struct process_report *process = &processes[i];
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const struct process_state *process = get_process(survey, i);
         struct table_cell *row = table_row(table);
         if (!row)
             return false;
-        bool healthy = process->status == MCOMP_OK && (process->state.role == MCOMP_COPY_ROLE_PRIMARY ||
-                                                       process->state.role == MCOMP_COPY_ROLE_BACKUP);
-        snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, process->node);
+        bool healthy = process->copy.role == MCOMP_COPY_ROLE_PRIMARY || process->copy.role == MCOMP_COPY_ROLE_BACKUP;
+        snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, i / 2);
         snprintf(row[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%s", i % 2 ? "second" : "home");
-        if (resynced_bytes(processes, i) > 0)
+        if (resynced_bytes(survey, i) > 0)
             snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s, %" PRIu32 "%%", role_name(process),
-                     copies_resync_percent(&processes[i ^ 1u].state, mcomp_segment_size(process->grid)));
+                     copies_resync_percent(&get_process(survey, i ^ 1u)->copy, survey->config->segment_size));
         else
             snprintf(row[COLUMN_ROLE].text, TABLE_CELL_BYTES, "%s", role_name(process));
-        row[COLUMN_ROLE].colour = healthy ? COLOUR_GREEN : process->status == MCOMP_OK ? COLOUR_YELLOW : COLOUR_RED;
-        snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", mcomp_node_address(process->grid, process->node));
+        row[COLUMN_ROLE].colour = healthy ? COLOUR_GREEN : process->has_responded ? COLOUR_YELLOW : COLOUR_RED;
+        snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", mcomp_node_address(survey->handle[i % 2], i / 2));
         if (table->column_count == COLUMNS)
             fill_journal(row, process);
     }
     return true;
 }
 
-static json_t *processes_json(const struct process_report *processes, uint32_t count)
+static json_t *processes_json(const struct process_survey *survey)
 {
     json_t *array = json_array();
-    for (uint32_t i = 0; i < count; i++) {
-        const struct process_report *process = &processes[i];
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const struct process_state *process = get_process(survey, i);
         json_t *object =
-            json_pack("{s:i, s:s, s:s, s:s}", "node", (int)process->node, "process", i % 2 ? "second" : "home", "role",
-                      role_name(process), "address", mcomp_node_address(process->grid, process->node));
-        if (resynced_bytes(processes, i) > 0)
-            json_object_set_new(object, "filled", output_json_number(resynced_bytes(processes, i)));
-        if (process->status == MCOMP_OK)
-            json_object_set_new(object, "text", output_json_text(process->state.text));
+            json_pack("{s:i, s:s, s:s, s:s}", "node", (int)(i / 2), "process", i % 2 ? "second" : "home", "role",
+                      role_name(process), "address", mcomp_node_address(survey->handle[i % 2], i / 2));
+        if (resynced_bytes(survey, i) > 0)
+            json_object_set_new(object, "filled", output_json_number(resynced_bytes(survey, i)));
+        if (process->has_responded)
+            json_object_set_new(object, "text", output_json_text(process->copy.text));
         else
             json_object_set_new(object, "error", cli_error_json(&process->error));
         journal_state_add_json(object, &process->journal);
@@ -211,71 +179,61 @@ static json_t *processes_json(const struct process_report *processes, uint32_t c
     return array;
 }
 
-static enum cli_exit print_processes(const struct cli *cli, struct process_report *processes, uint32_t count)
+static void print_problems(const struct cli *cli, const struct process_survey *survey, uint32_t i)
+{
+    const struct process_state *process = get_process(survey, i), *partner = get_process(survey, i ^ 1u);
+    const char *problem = problem_text(process, partner), *side = i % 2 ? "second" : "home";
+    if (problem[0])
+        cli_message(cli, "node %" PRIu32 ", %s process: %s", i / 2, side, problem);
+    if (process->role_reason == REASON_NEEDS_SALVAGE && partner->copy.role == MCOMP_COPY_ROLE_PRIMARY &&
+        !is_lost(partner))
+        cli_message(cli,
+                    "node %" PRIu32 " is served by its other process, so do not salvage: stop this one, run "
+                    "'mcompd --node %" PRIu32 "%s --reset', and start it",
+                    i / 2, i / 2, i % 2 ? " --second" : "");
+    if (process->journal.state == MCOMP_JOURNAL_STATE_FAILS)
+        cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", i / 2, side, process->journal.text);
+}
+
+static enum cli_exit print_processes(const struct cli *cli, const struct process_survey *survey)
 {
     enum cli_exit code = CLI_DONE;
     if (cli->json) {
-        code = cli_json_done(cli, output_json(processes_json(processes, count)));
+        code = cli_json_done(cli, output_json(processes_json(survey)));
     } else {
-        struct table table = {.columns = columns,
-                              .column_count = has_any_journal(processes, count) ? COLUMNS : COLUMN_JOURNAL};
-        if (!cli_print_table(cli, &table, fill_table(&table, processes, count)))
+        struct table table = {.columns = columns, .column_count = has_any_journal(survey) ? COLUMNS : COLUMN_JOURNAL};
+        if (!cli_print_table(cli, &table, fill_table(&table, survey)))
             return CLI_FAILED;
         fflush(stdout);
     }
-    for (uint32_t i = 0; i < count; i++) {
-        const char *problem = problem_text(&processes[i], &processes[i ^ 1u]);
-        if (problem[0])
-            cli_message(cli, "node %" PRIu32 ", %s process: %s", processes[i].node, i % 2 ? "second" : "home", problem);
-        const struct process_report *partner = &processes[i ^ 1u];
-        if (processes[i].reason == REASON_NEEDS_SALVAGE && partner->status == MCOMP_OK &&
-            partner->state.role == MCOMP_COPY_ROLE_PRIMARY && !partner->is_lost)
-            cli_message(cli,
-                        "node %" PRIu32
-                        " is served by its other process, so do not salvage: stop this one, run 'mcompd --node %" PRIu32
-                        "%s --reset', "
-                        "and start it",
-                        processes[i].node, processes[i].node, i % 2 ? " --second" : "");
-        if (processes[i].journal.state == MCOMP_JOURNAL_STATE_FAILS)
-            cli_message(cli, "node %" PRIu32 ", %s process: its journal fails: %s", processes[i].node,
-                        i % 2 ? "second" : "home", processes[i].journal.text);
-        if (processes[i].status != MCOMP_OK && code == CLI_DONE)
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        print_problems(cli, survey, i);
+        if (!get_process(survey, i)->has_responded && code == CLI_DONE)
             code = CLI_UNREACHABLE;
     }
     return code;
 }
 
-/** Returns true if every node has a primary and an in-sync backup. */
-static bool all_in_sync(const struct process_report *processes, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i += 2) {
-        const struct process_report *home = &processes[i], *second = &processes[i + 1];
-        if (home->status != MCOMP_OK || second->status != MCOMP_OK)
-            return false;
-        const struct process_report *primary = home->state.role == MCOMP_COPY_ROLE_PRIMARY ? home : second,
-                                    *backup = primary == home ? second : home;
-        if (primary->state.role != MCOMP_COPY_ROLE_PRIMARY || backup->state.role != MCOMP_COPY_ROLE_BACKUP)
-            return false;
-    }
-    return true;
-}
-
 /** Checks that the grid can afford to lose a machine, which takes both copies and all votes. */
-static enum mcomp_status check_redundancy(const struct process_report *processes, uint32_t count, struct err *err)
+static enum mcomp_status check_redundancy(const struct process_survey *survey, struct err *err)
 {
-    if (!all_in_sync(processes, count))
-        return err_set(err, MCOMP_UNAVAILABLE, "some nodes still do not have two copies");
+    for (uint32_t node = 0; node < survey->nodes; node++) {
+        const struct process_state *pair = survey->state[node];
+        const bool second = pair[0].copy.role != MCOMP_COPY_ROLE_PRIMARY;
+        if (pair[second].copy.role != MCOMP_COPY_ROLE_PRIMARY || pair[!second].copy.role != MCOMP_COPY_ROLE_BACKUP)
+            return err_set(err, MCOMP_UNAVAILABLE, "some nodes still do not have two copies");
+    }
     enum mcomp_status code = MCOMP_OK;
-    for (uint32_t i = 0; code == MCOMP_OK && i < count; i += 2)
-        code = process_check_vote(processes[i].grid, processes[i].node, processes[i].timeout_ms, err);
+    for (uint32_t node = 0; code == MCOMP_OK && node < survey->nodes; node++)
+        code = process_check_vote(&survey->state[node][0], node, err);
     return code;
 }
 
 /** Returns true if every process refuses this client for good, as for its certificate. */
-static bool is_refused_by_all(const struct process_report *processes, uint32_t count)
+static bool is_refused_by_all(const struct process_survey *survey)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        enum mcomp_status status = processes[i].status;
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        enum mcomp_status status = get_process(survey, i)->error.status;
         if (status == MCOMP_OK || status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ||
             status == MCOMP_RESOURCE_EXHAUSTED)
             return false;
@@ -292,23 +250,23 @@ static bool pause_for_poll(uint64_t start_ns, uint64_t wait_ns)
     return true;
 }
 
-static enum cli_exit poll_and_show(const struct cli *cli, struct process_report *processes, uint32_t count,
+static enum cli_exit poll_and_show(const struct cli *cli, struct process_survey *survey, uint32_t nodes,
                                    uint64_t wait_ns)
 {
     uint64_t start_ns = clock_mono_ns();
     struct err err;
     bool is_done;
     do {
-        run_parallel(query_process, processes, sizeof *processes, count);
-        mark_dropped_backups(processes, count);
-        if (wait_ns && is_refused_by_all(processes, count))
-            return cli_fail(cli, &processes[0].error, false);
-        is_done = wait_ns == 0 || check_redundancy(processes, count, &err) == MCOMP_OK;
+        query_processes(survey, nodes, cli_timeout_ms(cli));
+        if (wait_ns && is_refused_by_all(survey))
+            return cli_fail(cli, &get_process(survey, 0)->error, false);
+        is_done = wait_ns == 0 || check_redundancy(survey, &err) == MCOMP_OK;
     } while (!is_done && pause_for_poll(start_ns, wait_ns));
-    enum cli_exit code = print_processes(cli, processes, count);
-    for (uint32_t i = 0; wait_ns && is_done && i < count; i++)
-        if (process_check_disks(processes[i].grid, processes[i].node, processes[i].timeout_ms, &err) != MCOMP_OK)
-            cli_message(cli, "warning: %s", err.text);
+    enum cli_exit code = print_processes(cli, survey);
+    for (uint32_t i = 0; wait_ns && is_done && i < 2 * nodes; i++)
+        if (get_process(survey, i)->disk_problem[0])
+            cli_message(cli, "warning: node %" PRIu32 " has a bad disk (%s). See 'mcomp doctor'", i / 2,
+                        get_process(survey, i)->disk_problem);
     return is_done ? code : cli_quit(cli, CLI_FAILED, "%s", err.text);
 }
 
@@ -347,42 +305,22 @@ static enum cli_exit show_unreplicated(const struct cli *cli, struct mcomp *grid
     return CLI_DONE;
 }
 
-/** Gives both handles the added nodes, and returns the node count. Nodes that have yet to join count too if
- *  `includes_pending` is set. Processes that do not respond are reported later. */
-static uint32_t count_nodes(const struct cli *cli, struct mcomp *serving, struct mcomp *const grid[2],
-                            bool includes_pending)
+static enum cli_exit show_replicated(const struct cli *cli, struct mcomp *grid, uint64_t wait_ns)
 {
-    if (mcomp_refresh_nodes(serving,
-                            cli_timeout_ms(cli) < REFRESH_TIMEOUT_MS ? cli_timeout_ms(cli) : REFRESH_TIMEOUT_MS,
-                            NULL) == MCOMP_OK) {
-        processes_add_nodes(grid[0], &serving->config);
-        processes_add_nodes(grid[1], &serving->config);
-    } else {
-        includes_pending = true; /* it is unknown which nodes have joined */
-    }
-    return includes_pending ? config_listed_nodes(&grid[0]->config) : mcomp_total_nodes(grid[0]);
-}
-
-static enum cli_exit show_replicated(const struct cli *cli, struct mcomp *serving, uint64_t wait_ns)
-{
-    const struct mcomp_options default_options = {0};
-    struct mcomp *grid[2] = {NULL, NULL};
+    struct process_survey survey;
     struct mcomp_error error;
-    enum cli_exit code = CLI_DONE;
-    for (int second = 0; second < 2 && code == CLI_DONE; second++)
-        if (mcomp_open_processes(&grid[second], cli->config_path, second, &default_options, &error) != MCOMP_OK)
-            code = cli_fail(cli, &error, false);
-    uint32_t count = code == CLI_DONE ? 2 * count_nodes(cli, serving, grid, wait_ns > 0) : 0;
-    struct process_report *processes = calloc(count + 1, sizeof *processes);
-    if (!processes)
+    const uint32_t timeout_ms = cli_timeout_ms(cli) < REFRESH_TIMEOUT_MS ? cli_timeout_ms(cli) : REFRESH_TIMEOUT_MS;
+    /* Nodes that have yet to join count while waiting, and if it is unknown which have joined. */
+    const bool includes_pending = mcomp_refresh_nodes(grid, timeout_ms, NULL) != MCOMP_OK || wait_ns > 0;
+    const uint32_t nodes = includes_pending ? config_listed_nodes(&grid->config) : mcomp_total_nodes(grid);
+    enum cli_exit code;
+    if (!process_survey_open(&survey, cli, grid, &grid->config))
         code = cli_quit(cli, CLI_FAILED, "out of memory");
-    for (uint32_t i = 0; i < count && processes; i++)
-        processes[i] = (struct process_report){.grid = grid[i % 2], .node = i / 2, .timeout_ms = cli_timeout_ms(cli)};
-    if (code == CLI_DONE)
-        code = poll_and_show(cli, processes, count, wait_ns);
-    free(processes);
-    mcomp_close(grid[0]);
-    mcomp_close(grid[1]);
+    else if (process_survey_open_handles(&survey, &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    else
+        code = poll_and_show(cli, &survey, nodes, wait_ns);
+    process_survey_free(&survey);
     return code;
 }
 

@@ -26,24 +26,26 @@ void disks_check_journal(struct findings *findings, uint32_t node, const char *p
                                                : "");
 }
 
-void disks_check(struct findings *findings, const struct disks_report *nodes, uint32_t count)
+void disks_check(struct findings *findings, const struct process_survey *survey)
 {
+    const uint32_t count = survey->nodes;
     bool has_journal = findings->config->journal.mode != CONFIG_JOURNAL_OFF;
     uint32_t safe = 0;
     for (uint32_t i = 0; i < count; i++)
-        has_journal |= journal_state_has_disks(&nodes[i].disks);
+        has_journal |= journal_state_has_disks(&process_survey_get_serving(survey, i)->disks);
     if (findings->config->copies < 2 || !has_journal)
         return;
     for (uint32_t i = 0; i < count; i++) {
-        const struct mcomp_disks *disks = &nodes[i].disks;
+        const struct process_state *serving = process_survey_get_serving(survey, i);
+        const struct mcomp_disks *disks = &serving->disks;
         safe += disks->count == 2;
-        if (nodes[i].copy.copies > 0 && !journal_state_has_disks(disks))
+        if (serving->copy.copies > 0 && !journal_state_has_disks(disks))
             findings_addf(findings, i, GRADE_BAD, "disks",
                           "node %" PRIu32
                           " has its data on no disk: the process that serves it has no journal. Set journal = "
                           "\"always\" on its machine, and restart it",
                           i);
-        else if (nodes[i].copy.copies == 2 && disks->count < 2)
+        else if (serving->copy.copies == 2 && disks->count < 2)
             findings_add_effect(findings, CAUSED_BY_DISK, i, GRADE_BAD, "disks",
                                 "node %" PRIu32 " has its data on %s: %s", i,
                                 disks->count ? "one disk only" : "no disk", disks->text);

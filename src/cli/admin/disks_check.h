@@ -3,18 +3,11 @@
 #ifndef CLI_ADMIN_DISKS_CHECK_H
 #define CLI_ADMIN_DISKS_CHECK_H
 
-#include "cli/inspect/findings.h"
-#include "mcomp_look.h"
-
-/** What the process that serves a node has reported. Zero if it has not responded. */
-struct disks_report {
-    struct mcomp_copy_state copy;
-    struct mcomp_disks disks;
-};
+#include "cli/admin/processes.h"
 
 /** Reports whether each node has its data on two disks. Does
  *  nothing unless the grid has two copies and a journal. Nodes with only one copy are left to the check of copies. */
-void disks_check(struct findings *findings, const struct disks_report *nodes, uint32_t count);
+void disks_check(struct findings *findings, const struct process_survey *survey);
 
 /** Reports slow syncs and a risky file system. `process` is the text that follows the node's number, and may be
  *  empty. */

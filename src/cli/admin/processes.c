@@ -9,10 +9,11 @@
 #include "base/parallel.h"
 #include "base/text.h"
 #include "cli/admin/council.h"
+#include "cli/grid_nodes.h"
 #include "cli/inspect/copies.h"
 #include "cli/output/output.h"
 #include "cli/reasons.h"
-#include "client/call.h"
+#include "client/admin/status.h"
 #include "client/conn/route.h"
 #include "client/handle.h"
 #include "config/addresses.h"
@@ -21,6 +22,7 @@
 #define DOWN_TIMEOUT_MS 1000u    /* Timeout for a process that is probably down. */
 #define STANDBY_TIMEOUT_MS 5000u /* Upper limit for other standbys, which may have failed a moment ago. */
 #define NS_PER_S UINT64_C(1000000000)
+#define COPY_TEXT(array, text) text_show(array, sizeof(array), text, strlen(text))
 
 void processes_add_nodes(struct mcomp *handle, const struct config *config)
 {
@@ -43,14 +45,6 @@ const char *process_format_name(uint32_t node, bool second, bool is_serving, cha
 
 /* ---- querying ---- */
 
-struct process_query {
-    struct mcomp *grid; /* NULL to skip the query. */
-    uint32_t node, timeout_ms;
-    struct process_state state;
-    bool is_second;
-    struct process_survey *survey; /* Only for handle_serving(). */
-};
-
 static void set_links(struct process_state *state, const uint32_t *peers, size_t count, enum link_state link)
 {
     for (size_t i = 0; i < count; i++)
@@ -58,28 +52,18 @@ static void set_links(struct process_state *state, const uint32_t *peers, size_t
             state->link[peers[i]] = (uint8_t)link;
 }
 
-static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
+static void decode_status(struct process_state *state, const struct query *query, const Mcomp__V1__Response *response)
 {
-    struct process_query *result = query->arg;
     const Mcomp__V1__StatusResult *status = response->node_status;
-    result->is_second = status->second_process;
-    const char *slash = strchr(status->server, '/'), *version = slash ? slash + 1 : status->server;
-    result->state = (struct process_state){
+    *state = (struct process_state){
         .has_responded = true,
         .is_state_unsafe = status->state_unsafe,
-        .role = (unsigned)status->copy_role <= MCOMP_COPY_ROLE_FILLING ? (enum mcomp_copy_role)status->copy_role
-                                                                       : MCOMP_COPY_ROLE_WAITING,
-        .certificate_end_s = status->certificate_end_s,
         .ca_end_s = status->ca_end_s,
         .council_members = status->council_members,
-        .is_redacted = status->partial,
-        .has_backup = status->copies > 1,
-        .has_refused_growth = status->migration &&
-                              reason_resolve(status->migration->reason, status->migration->problem) == REASON_GRID_FULL,
-        .role_reason = reason_resolve(status->copy_reason, status->copy_text),
-        .council_reason = reason_resolve(status->council_reason, status->council_problem),
-        .journal_reason = reason_resolve(status->journal_reason, status->journal_text),
-        .disk_reason = reason_resolve(status->disk_reason, status->disk_problem),
+        .role_reason = (enum reason)status->copy_reason,
+        .council_reason = (enum reason)status->council_reason,
+        .journal_reason = (enum reason)status->journal_reason,
+        .disk_reason = (enum reason)status->disk_reason,
         .uses_added_nodes =
             status->migration && status->migration->mode == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL,
         .disk_bytes = status->disk_bytes,
@@ -88,173 +72,202 @@ static bool handle_status(const struct query *query, const Mcomp__V1__Response *
         .disk_hangs = status->disk_hangs,
         .memory_deleted = status->memory_deleted,
         .slow_sync_ns = status->slow_sync_ns,
+        .delay_ns = status->delay_ns,
         .access_hash = status->access_hash,
         .file_access_hash = status->file_access_hash,
         .revocations = status->revocations,
         .access_age_ms = status->access_age_ms,
-        .node_count = status->node_count,
-        .restore_state = restore_state_from_wire(status->restore_state),
         .runner = runner_parse(status->runner),
     };
-    struct process_state *state = &result->state;
+    node_status_decode(query, response, &state->status, &state->security, &state->journal, &state->disks);
+    copy_state_from_wire(&state->copy, status);
+    growth_decode(&state->growth, status);
     struct config_endpoint own;
     struct err ignored;
     if (status->location && endpoint_parse(&own, status->location->own_address, &ignored) == MCOMP_OK) {
         state->own_address = own;
         state->addresses_hash = status->location->addresses_hash;
     }
-    text_show(state->version, sizeof state->version, version, strlen(version));
-    text_show(state->disk_directory, sizeof state->disk_directory, status->disk_directory,
-              strlen(status->disk_directory));
-    text_show(state->disk_problem, sizeof state->disk_problem, status->disk_problem, strlen(status->disk_problem));
-    text_show(state->config_problem, ERR_TEXT_BYTES, status->config_problem, strlen(status->config_problem));
-    text_show(state->certificate_problem, ERR_TEXT_BYTES, status->certificate_problem,
-              strlen(status->certificate_problem));
+    COPY_TEXT(state->disk_directory, status->disk_directory);
+    COPY_TEXT(state->disk_problem, status->disk_problem);
+    COPY_TEXT(state->journal_warning, status->journal_warning);
+    COPY_TEXT(state->config_problem, status->config_problem);
+    COPY_TEXT(state->certificate_problem, status->certificate_problem);
+    COPY_TEXT(state->council_problem, status->council_problem);
+    COPY_TEXT(state->role_text, status->copy_text);
+    COPY_TEXT(state->old_disk_marker, status->old_disk_marker);
     set_links(state, status->stalled_peers, status->n_stalled_peers, LINK_STALLED);
     set_links(state, status->untrusted_peers, status->n_untrusted_peers, LINK_UNTRUSTED);
     set_links(state, status->unreachable_peers, status->n_unreachable_peers, LINK_UNREACHABLE);
     set_links(state, status->unresolved_peers, status->n_unresolved_peers, LINK_UNRESOLVED);
-    if (status->journal_state == MCOMP__V1__JOURNAL_STATE__JOURNAL_STATE_FAILS)
-        text_show(state->journal_error, sizeof state->journal_error, status->journal_text,
-                  strlen(status->journal_text));
-    text_show(result->state.council_problem, ERR_TEXT_BYTES, status->council_problem, strlen(status->council_problem));
-    text_show(result->state.role_text, ERR_TEXT_BYTES, status->copy_text, strlen(status->copy_text));
-    text_show(result->state.old_disk_marker, ERR_TEXT_BYTES, status->old_disk_marker, strlen(status->old_disk_marker));
+}
+
+static enum mcomp_status request_status(struct mcomp *grid, uint32_t node, query_taker *handler, void *arg,
+                                        uint32_t timeout_ms, struct mcomp_error *error)
+{
+    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
+    request.locate_plus_one = node + 1;
+    request.access = true;
+    return node_status_request(grid, node, &request, handler, arg, timeout_ms, error);
+}
+
+static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
+{
+    decode_status(query->arg, query, response);
     return true;
 }
 
-static void *query_process(void *arg)
+enum mcomp_status process_query(struct mcomp *grid, uint32_t node, struct process_state *state, uint32_t timeout_ms)
 {
-    struct process_query *query = arg;
     struct mcomp_error error;
-    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
-    request.locate_plus_one = query->node + 1;
-    request.access = true;
-    if (query->grid &&
-        node_status_query(query->grid, query->node, handle_status, query, query->timeout_ms, &error) != MCOMP_OK)
-        query->state =
-            (struct process_state){.error = error, .error_reason = reason_of_error(query->grid, query->node, &error)};
-    else if (query->grid) /* the first query checks who responds, but gets no addresses */
-        (void)!call_node(query->grid, WIRE_OP_STATUS, query->node, &request, handle_status, query, query->timeout_ms,
-                         &error);
-    return NULL;
+    if (request_status(grid, node, handle_status, state, timeout_ms, &error) != MCOMP_OK)
+        *state = (struct process_state){.error = error, .error_reason = reason_of_error(grid, node, &error)};
+    return state->error.status;
 }
 
-enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t node, uint32_t timeout_ms, struct err *err)
+enum mcomp_status process_check_vote(const struct process_state *home, uint32_t node, struct err *err)
 {
-    struct process_query query = {.grid = homes, .node = node, .timeout_ms = timeout_ms};
-    (void)query_process(&query);
-    if (!query.state.has_responded)
-        return err_set(err, query.state.error.status, "%s", query.state.error.text);
-    if (node < query.state.council_members && query.state.council_problem[0])
+    if (node < home->council_members && home->council_problem[0])
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " cannot vote in the council: %s. See 'mcomp doctor'",
-                       node, query.state.council_problem);
+                       node, home->council_problem);
     return MCOMP_OK;
 }
 
-enum mcomp_status process_check_disks(struct mcomp *handle, uint32_t node, uint32_t timeout_ms, struct err *err)
-{
-    struct process_query query = {.grid = handle, .node = node, .timeout_ms = timeout_ms};
-    (void)query_process(&query);
-    if (!query.state.disk_problem[0])
-        return MCOMP_OK;
-    return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has a bad disk (%s). See 'mcomp doctor'", node,
-                   query.state.disk_problem);
-}
-
-struct node_task {
+struct survey_task {
     struct process_survey *survey;
-    struct mcomp *grid; /* NULL if no process serves the node. */
     uint32_t node, timeout_ms;
+    bool is_second;
 };
 
 /** Also follows the node's processes when they move. The addresses that are reported first are not used, because this
  *  client may reach the processes through others. */
 static bool handle_serving(const struct query *query, const Mcomp__V1__Response *response)
 {
-    const struct process_query *serving = query->arg;
+    const struct survey_task *task = query->arg;
+    struct process_survey *survey = task->survey;
     const Mcomp__V1__NodeLocation *location = response->node_status->location;
-    for (int second = 0; second < 2 && location && location->addresses && serving->survey->handle[second]; second++) {
-        struct config_endpoint now, *last = &serving->survey->reported[serving->node][second];
+    for (int second = 0; second < 2 && location && location->addresses && survey->handle[second]; second++) {
+        struct config_endpoint now, *last = &survey->reported[task->node][second];
         struct err ignored;
         if (endpoint_parse(&now, second ? location->addresses->second_address : location->addresses->address,
                            &ignored) != MCOMP_OK ||
             strcmp(now.text, last->text) == 0)
             continue;
-        if (!last->port || route_set_address(serving->survey->handle[second], serving->node, CONFIG_HOME, &now))
+        if (!last->port || route_set_address(survey->handle[second], task->node, CONFIG_HOME, &now))
             *last = now;
     }
-    return handle_status(query, response);
+    struct process_state *state = &survey->state[task->node][response->node_status->second_process != 0];
+    decode_status(state, query, response);
+    state->is_serving = true;
+    return true;
 }
 
-static void query_serving(const struct node_task *task, struct process_query *serving)
+void process_survey_query_node(struct process_survey *survey, uint32_t node, uint32_t timeout_ms)
 {
-    Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
-    struct mcomp_error *outage = &task->survey->outage[task->node];
-    request.locate_plus_one = task->node + 1;
-    request.access = true;
-    if (call_node(task->grid, WIRE_OP_STATUS, task->node, &request, handle_serving, serving, task->timeout_ms,
-                  outage) == MCOMP_OK)
+    struct survey_task task = {.survey = survey, .node = node};
+    struct mcomp_error *outage = &survey->outage[node];
+    memset(survey->state[node], 0, sizeof survey->state[node]);
+    if (request_status(survey->grid, node, handle_serving, &task, timeout_ms, outage) == MCOMP_OK)
         *outage = (struct mcomp_error){0};
+    survey->outage_reason[node] = reason_of_error(survey->grid, node, outage);
 }
 
-static void *query_node(void *arg)
+static void query_joined_node(void *arg, uint32_t node)
 {
-    const struct node_task *task = arg;
-    struct process_query serving = {.survey = task->survey, .node = task->node}, both[2];
-    if (task->grid)
-        query_serving(task, &serving);
-    uint32_t limit_ms = serving.state.has_backup ? STANDBY_TIMEOUT_MS : DOWN_TIMEOUT_MS;
-    for (int second = 0; second < 2; second++) /* a partial status does not say which process serves */
-        both[second] = (struct process_query){.grid = serving.state.is_redacted ? NULL : task->survey->handle[second],
-                                              .node = task->node,
-                                              .timeout_ms = task->timeout_ms < limit_ms ? task->timeout_ms : limit_ms};
-    serving.state.is_serving = true;
-    if (serving.state.has_responded)
-        both[serving.is_second] = (struct process_query){.state = serving.state};
-    if (both[0].grid || both[1].grid)
-        run_parallel(query_process, both, sizeof *both, 2);
-    for (int second = 0; second < 2; second++)
-        task->survey->state[task->node][second] = both[second].state;
+    const struct survey_task *task = arg;
+    process_survey_query_node(task->survey, node, task->timeout_ms);
+}
+
+static void *query_node_again(void *arg)
+{
+    const struct survey_task *task = arg;
+    if (task->node >= task->survey->nodes || task->survey->outage[task->node].status == MCOMP_OK)
+        query_joined_node(arg, task->node);
     return NULL;
+}
+
+static void *query_process(void *arg)
+{
+    const struct survey_task *task = arg;
+    (void)process_query(task->survey->handle[task->is_second], task->node,
+                        &task->survey->state[task->node][task->is_second], task->timeout_ms);
+    return NULL;
+}
+
+/** Completes a survey of the serving processes with all others. */
+static void query_standbys(struct process_survey *survey, uint32_t timeout_ms)
+{
+    struct survey_task tasks[2 * GRID_NODES_MAX];
+    size_t count = 0;
+    if (survey->config->copies > 1)
+        (void)!process_survey_open_handles(survey, NULL);
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const struct process_state *serving = process_survey_get_serving(survey, i / 2);
+        const uint32_t limit_ms = process_has_backup(serving) ? STANDBY_TIMEOUT_MS : DOWN_TIMEOUT_MS;
+        /* a partial status does not say which process serves */
+        if (survey->handle[i % 2] && !survey->state[i / 2][i % 2].is_serving && !serving->security.partial)
+            tasks[count++] = (struct survey_task){survey, i / 2, timeout_ms < limit_ms ? timeout_ms : limit_ms, i % 2};
+    }
+    if (count)
+        run_parallel(query_process, tasks, sizeof *tasks, count);
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++)
+        if (survey->state[i / 2][i % 2].runner != RUNNER_UNKNOWN)
+            survey->runner = survey->state[i / 2][i % 2].runner;
 }
 
 bool process_survey_open(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
                          const struct config *config)
 {
-    const struct mcomp_options options = {.max_sessions = GRID_NODES_MAX};
-    *survey = (struct process_survey){.config = config,
+    *survey = (struct process_survey){.cli = cli,
+                                      .config = config,
                                       .grid = grid,
                                       .state = calloc(GRID_NODES_MAX, sizeof *survey->state),
                                       .reported = calloc(GRID_NODES_MAX, sizeof *survey->reported),
                                       .outage = calloc(GRID_NODES_MAX, sizeof *survey->outage),
                                       .runner = runner_parse(getenv("MCOMP_RUNNER"))};
-    for (int second = 0; second < 2 && config->copies > 1; second++)
-        (void)!mcomp_open_processes(&survey->handle[second], cli->config_path, second, &options, NULL);
     return survey->state && survey->outage && survey->reported;
 }
 
-void process_survey_run(struct process_survey *survey, uint32_t nodes, const struct mcomp_error *const *outages,
-                        uint32_t timeout_ms)
+enum mcomp_status process_survey_open_handles(struct process_survey *survey, struct mcomp_error *error)
 {
-    struct node_task tasks[GRID_NODES_MAX];
-    survey->nodes = nodes;
-    for (int second = 0; second < 2; second++)
-        if (survey->handle[second])
-            processes_add_nodes(survey->handle[second], survey->config);
-    for (uint32_t i = 0; i < nodes; i++) {
-        tasks[i] = (struct node_task){survey, survey->grid, i, timeout_ms};
-        if (outages && outages[i]) {
-            survey->outage[i] = *outages[i];
-            tasks[i].grid = NULL;
-        }
+    const struct mcomp_options options = {.max_sessions = GRID_NODES_MAX};
+    for (int second = 0; second < 2; second++) {
+        struct mcomp **handle = &survey->handle[second];
+        enum mcomp_status status =
+            *handle ? MCOMP_OK : mcomp_open_processes(handle, survey->cli->config_path, second, &options, error);
+        if (status != MCOMP_OK)
+            return status;
+        processes_add_nodes(*handle, survey->config);
     }
-    run_parallel(query_node, tasks, sizeof *tasks, nodes);
+    return MCOMP_OK;
+}
+
+void process_survey_run(struct process_survey *survey, uint32_t timeout_ms)
+{
+    struct survey_task task = {.survey = survey, .timeout_ms = timeout_ms};
+    if (survey->config->copies > 1) /* for handle_serving() */
+        (void)!process_survey_open_handles(survey, NULL);
+    survey->nodes = grid_nodes_query_all(survey->grid, survey->config, timeout_ms, query_joined_node, &task);
+    query_standbys(survey, timeout_ms);
+}
+
+void process_survey_repeat(struct process_survey *survey, uint32_t nodes, uint32_t timeout_ms)
+{
+    struct survey_task tasks[GRID_NODES_MAX];
     for (uint32_t i = 0; i < nodes; i++)
-        survey->outage_reason[i] = reason_of_error(survey->grid, i, &survey->outage[i]);
+        tasks[i] = (struct survey_task){survey, i, timeout_ms, false};
+    run_parallel(query_node_again, tasks, sizeof *tasks, nodes);
+    survey->nodes = nodes;
+    query_standbys(survey, timeout_ms);
+}
+
+void process_survey_query_pairs(struct process_survey *survey, uint32_t nodes, uint32_t timeout_ms)
+{
+    struct survey_task tasks[2 * GRID_NODES_MAX];
     for (uint32_t i = 0; i < 2 * nodes; i++)
-        if (survey->state[i / 2][i % 2].runner != RUNNER_UNKNOWN)
-            survey->runner = survey->state[i / 2][i % 2].runner;
+        tasks[i] = (struct survey_task){survey, i / 2, timeout_ms, i % 2};
+    run_parallel(query_process, tasks, sizeof *tasks, (size_t)2 * nodes);
+    survey->nodes = nodes;
 }
 
 void process_survey_free(struct process_survey *survey)
@@ -273,7 +286,7 @@ bool process_survey_explain_outage(const struct process_survey *survey, uint32_t
         return false;
     bool second = survey->state[node][1].has_responded;
     const struct process_state *running = &survey->state[node][second];
-    const char *reason = running->role == MCOMP_COPY_ROLE_PRIMARY
+    const char *reason = running->copy.role == MCOMP_COPY_ROLE_PRIMARY
                              ? "it needs its backup, or the council's consent to serve alone"
                              : running->role_text;
     findings_add_effect(findings, CAUSED_BY_OUTAGE, node, GRADE_BAD, "servers",
@@ -391,7 +404,7 @@ bool process_survey_check_certificates(const struct process_survey *survey, stru
             runner_format_remedy(survey->runner, REMEDY_RENEW, config_addresses(survey->config, node)->address.host,
                                  remedy);
         found |= certificate_check_expiry(findings, node, ca, state->ca_end_s, RENEW_CA_TEXT);
-        found |= certificate_check_expiry(findings, node, name, state->certificate_end_s, remedy);
+        found |= certificate_check_expiry(findings, node, name, state->security.certificate_end_s, remedy);
     }
     return found;
 }
@@ -401,11 +414,11 @@ bool process_survey_check_certificates(const struct process_survey *survey, stru
 static json_t *process_json(const struct process_state *state, uint32_t node, bool second)
 {
     json_t *object = json_pack("{s:s, s:s}", "process", second ? "second" : "home", "role",
-                               state->has_responded ? copies_role_name(state->role) : "unreachable");
+                               state->has_responded ? copies_role_name(state->copy.role) : "unreachable");
     if (!state->has_responded)
         json_object_set_new(object, "error", cli_error_json(&state->error));
-    if (state->certificate_end_s)
-        json_object_set_new(object, "certificate_end_s", output_json_number(state->certificate_end_s));
+    if (state->security.certificate_end_s)
+        json_object_set_new(object, "certificate_end_s", output_json_number(state->security.certificate_end_s));
     if (state->ca_end_s)
         json_object_set_new(object, "ca_end_s", output_json_number(state->ca_end_s));
     if (state->old_disk_marker[0])
@@ -427,7 +440,7 @@ void process_survey_add_json(const struct process_survey *survey, uint32_t node,
     json_t *list = json_array();
     for (int second = 0; second < 2; second++) {
         const struct process_state *state = &survey->state[node][second];
-        bool is_redacted = survey->config->copies > 1 && state->role == MCOMP_COPY_ROLE_NONE;
+        bool is_redacted = survey->config->copies > 1 && state->copy.role == MCOMP_COPY_ROLE_NONE;
         if (state->has_responded ? !is_redacted : state->error.status != MCOMP_OK)
             json_array_append_new(list, process_json(state, node, second));
     }

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Surveys all server processes for the view of the machines, including those that do not serve their node. */
+/** The survey of a grid: one status response from each server process, including those that do not serve their node.
+ *  `status`, `doctor`, `copies` and the health all read it. */
 #ifndef CLI_ADMIN_PROCESSES_H
 #define CLI_ADMIN_PROCESSES_H
 
 #include <jansson.h>
 
 #include "cli/inspect/findings.h"
+#include "cli/inspect/growth.h"
 #include "cli/machine/runner.h"
 #include "mcomp_look.h"
 
@@ -21,33 +23,32 @@ struct process_state {
     struct mcomp_error error; /* Set if it was queried and has not responded. */
     enum reason error_reason, role_reason, council_reason, journal_reason, disk_reason; /* The codes for the texts. */
     bool is_serving, is_state_unsafe;
-    bool is_redacted;        /* The user lacks the right to monitor. */
-    bool has_backup;         /* The process believes that its node has two copies. */
-    bool has_refused_growth; /* The last structure that needed more memory got none. */
-    bool uses_added_nodes;   /* migration = "full" */
-    char version[32];
-    char journal_error[256]; /* Why it cannot write its journal, or empty. */
-    enum mcomp_copy_role role;
-    uint64_t certificate_end_s, ca_end_s; /* 0 if unknown. */
-    uint32_t council_members;             /* 0 if there is no council, or the server is older than 0.5. */
+    struct mcomp_node_status status;
+    struct mcomp_security security;
+    struct mcomp_copy_state copy;
+    struct mcomp_journal journal;
+    struct mcomp_disks disks;
+    struct node_growth growth;
+    bool uses_added_nodes; /* migration = "full" */
+    uint64_t ca_end_s; /* 0 if unknown. */
+    uint32_t council_members; /* 0 if there is no council. */
     char council_problem[ERR_TEXT_BYTES];
-    char role_text[ERR_TEXT_BYTES];       /* StatusResult.copy_text */
+    char role_text[ERR_TEXT_BYTES];       /* copy.text, without its limit of length. */
     char old_disk_marker[ERR_TEXT_BYTES]; /* This and the following fields are as in StatusResult. */
-    char disk_directory[256], disk_problem[256];
+    char disk_directory[256], disk_problem[256], journal_warning[256];
     bool has_probes, disk_hangs, memory_deleted;
-    uint64_t disk_bytes, disk_free_bytes, slow_sync_ns;
+    uint64_t disk_bytes, disk_free_bytes, slow_sync_ns, delay_ns;
     char config_problem[ERR_TEXT_BYTES], certificate_problem[ERR_TEXT_BYTES];
     uint32_t access_hash, file_access_hash, revocations;
     uint64_t access_age_ms;
-    uint32_t node_count;
     uint32_t addresses_hash;            /* 0 if unknown. */
     struct config_endpoint own_address; /* Zero if unknown. */
-    enum mcomp_restore_state restore_state;
     enum runner runner;
     uint8_t link[2 * GRID_NODES_MAX]; /* An enum link_state for each other process, at 2 * node + side. */
 };
 
 struct process_survey {
+    const struct cli *cli; /* Borrowed. */
     const struct config *config;               /* Borrowed. */
     struct mcomp *grid;                        /* Borrowed. */
     struct mcomp *handle[2];                   /* Owned. For the home and the second processes; NULL with one copy. */
@@ -59,6 +60,38 @@ struct process_survey {
     enum runner runner; /* As last reported by any process. */
 };
 
+/** Returns the process that serves the node. If there is none, all its members are zero. */
+static inline const struct process_state *process_survey_get_serving(const struct process_survey *survey, uint32_t node)
+{
+    static struct process_state none;
+    const struct process_state *pair = survey->state[node];
+    return pair[0].is_serving ? &pair[0] : pair[1].is_serving ? &pair[1] : &none;
+}
+
+/** Returns what the process that serves the node reports about copies, or zeros if the configuration has one copy. */
+static inline const struct mcomp_copy_state *process_survey_get_copy(const struct process_survey *survey, uint32_t node)
+{
+    static const struct mcomp_copy_state none;
+    return survey->config->copies > 1 ? &process_survey_get_serving(survey, node)->copy : &none;
+}
+
+/** Returns true if the process believes that its node has two copies. */
+static inline bool process_has_backup(const struct process_state *process)
+{
+    return process->copy.copies > 1;
+}
+
+/** Returns true if the process believes that it is a backup, but its primary serves without it. A backup that is cut
+ *  off from the council does not learn that. */
+static inline bool process_is_dropped(const struct process_state *process, const struct process_state *partner)
+{
+    return process->copy.role == MCOMP_COPY_ROLE_BACKUP && partner->copy.role == MCOMP_COPY_ROLE_PRIMARY &&
+           !process_has_backup(partner);
+}
+
+/** Queries one process, with a handle of either kind. Errors: those of mcomp_node_status(), in state->error. */
+enum mcomp_status process_query(struct mcomp *grid, uint32_t node, struct process_state *state, uint32_t timeout_ms);
+
 /** Gives a handle from mcomp_open_processes() the added nodes of `config`, whose addresses a standby does not report.
  */
 void processes_add_nodes(struct mcomp *handle, const struct config *config);
@@ -66,15 +99,8 @@ void processes_add_nodes(struct mcomp *handle, const struct config *config);
 /** Formats "node 1" for a home process that serves its node, and otherwise a name like "node 1's second process". */
 const char *process_format_name(uint32_t node, bool second, bool is_serving, char name[PROCESS_NAME_BYTES]);
 
-/** Checks that a node's home process can vote, if it is a council member. `homes` is from mcomp_open_processes().
- *  Errors: UNAVAILABLE if it cannot; those of the query. */
-MUST_CHECK enum mcomp_status process_check_vote(struct mcomp *homes, uint32_t node, uint32_t timeout_ms,
-                                                struct err *err);
-
-/** Checks that a process reports no failed test of its disks. `handle` is from mcomp_open_processes().
- *  Errors: UNAVAILABLE if it does. */
-MUST_CHECK enum mcomp_status process_check_disks(struct mcomp *handle, uint32_t node, uint32_t timeout_ms,
-                                                 struct err *err);
+/** Checks that a node's home process can vote, if it is a council member. Errors: UNAVAILABLE. */
+MUST_CHECK enum mcomp_status process_check_vote(const struct process_state *home, uint32_t node, struct err *err);
 
 /** Explains why a node is not served, if exactly one of its processes responds. Returns false, and reports nothing, in
  *  other cases. */
@@ -84,10 +110,23 @@ bool process_survey_explain_outage(const struct process_survey *survey, uint32_t
 MUST_CHECK bool process_survey_open(struct process_survey *survey, const struct cli *cli, struct mcomp *grid,
                                     const struct config *config);
 
-/** Queries the processes of the first `nodes` nodes in parallel. `outages` is NULL, or has an error for each node that
- *  has just failed to respond. A process that is probably down gets a short timeout. */
-void process_survey_run(struct process_survey *survey, uint32_t nodes, const struct mcomp_error *const *outages,
-                        uint32_t timeout_ms);
+/** Queries both processes of all joined nodes, and adds these nodes to the configuration. A process that is probably
+ *  down gets a short timeout. */
+void process_survey_run(struct process_survey *survey, uint32_t timeout_ms);
+
+/** Like process_survey_run() for the first `nodes` nodes, but does not wait again for a node that had an outage. */
+void process_survey_repeat(struct process_survey *survey, uint32_t nodes, uint32_t timeout_ms);
+
+/** Queries only the process that serves this node. */
+void process_survey_query_node(struct process_survey *survey, uint32_t node, uint32_t timeout_ms);
+
+/** Opens survey->handle, unless it is open, and gives it the added nodes. Errors: those of mcomp_open_processes(). */
+MUST_CHECK enum mcomp_status process_survey_open_handles(struct process_survey *survey, struct mcomp_error *error);
+
+/** Queries both processes of the first `nodes` nodes at their own addresses, without waiting for one to serve. The
+ *  handles must be open. Sets neither is_serving nor the outages. */
+void process_survey_query_pairs(struct process_survey *survey, uint32_t nodes, uint32_t timeout_ms);
+
 void process_survey_free(struct process_survey *survey);
 
 /** Reports whether the council has a leader and all its members, and the processes that cannot reach it or

@@ -30,7 +30,7 @@ static enum mcomp_status check_snapd(const struct config *config, uint32_t node,
 static bool handle_recovery(const struct query *query, const Mcomp__V1__Response *response)
 {
     const Mcomp__V1__RecoverResult *result = response->recover;
-    *(bool *)query->arg = result->lost_ns && reason_resolve(result->reason, result->doing) == REASON_NEEDS_RECOVER;
+    *(bool *)query->arg = result->lost_ns && (enum reason)result->reason == REASON_NEEDS_RECOVER;
     return true;
 }
 

@@ -54,7 +54,7 @@ static const struct arg_spec options[] = {
 static const char *advise(struct doctor *doctor, enum remedy remedy, const struct checked_process *patient, const char *by_hand)
 {
     const struct grid_view *view = doctor->view;
-    uint32_t machine = view->machines.of[patient->node][patient->copy.second != 0];
+    uint32_t machine = view->machines.of[patient->node][patient->is_second];
     if (view->survey.runner == RUNNER_UNKNOWN || machine == NO_MACHINE)
         return by_hand;
     return runner_format_remedy(view->survey.runner, remedy, view->machines.host[machine], doctor->advice);
@@ -77,7 +77,7 @@ static uint32_t check_answers(struct doctor *doctor, const struct checked_proces
                         "%s" REMEDY ". The other process has not taken over: check both machines for disks that hang, and run "
                     "'mcomp copies', which shows failed journals", patients[i].error.text);
         else if (patients[i].status != MCOMP_OK && !(is_down(&patients[i]) && process_survey_explain_outage(&doctor->view->survey, i, &doctor->findings)))
-            find_effect(doctor, CAUSED_BY_OUTAGE, i, GRADE_BAD, "servers", "%s" REMEDY "%s", patients[i].error.text,
+            find_effect(doctor, CAUSED_BY_OUTAGE, i, GRADE_BAD, "servers", "%s" REMEDY "%s", MARK_REMEDY(patients[i].error_reason, patients[i].error.text),
                     is_down(&patients[i]) ? ". Check that mcompd runs there, and read its log" : "");
     }
     bool is_any_missing = false; /* a node also answers without one of its two processes */
@@ -98,21 +98,19 @@ static bool has_file(const struct checked_process *patient, const struct config 
 /** Returns false if the server's hash may differ from the file's only because its version computes hashes differently. */
 static bool is_comparable(const struct checked_process *patient, const struct config *file)
 {
-    return has_file(patient, file) || strcmp(patient->server, "mcompd/" MCOMP_VERSION) == 0;
+    return has_file(patient, file) || strcmp(patient->state->status.server, "mcompd/" MCOMP_VERSION) == 0;
 }
 
 /** Compares the nodes' settings with each other, for want of a file. Different versions may compute different hashes of the same settings. */
 static void check_same_rights(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     const struct checked_process *first = NULL;
-    bool is_joining = false;
-    for (uint32_t i = 0; i < config_node_count(doctor->config); i++)
-        is_joining |= doctor->growth[i].join_text[0] != 0;
+    bool is_joining = growth_get_join_text(&doctor->view->survey)[0] != 0;
     for (const struct checked_process *patient = patients; patient < patients + count; patient++) {
-        if (patient->status != MCOMP_OK || !patient->security.secure)
+        if (patient->status != MCOMP_OK || !patient->state->security.certificate_end_s)
             continue;
         first = first ? first : patient;
-        if (strcmp(patient->server, first->server) == 0 && patient->diagnosis.config_hash != first->diagnosis.config_hash)
+        if (strcmp(patient->state->status.server, first->state->status.server) == 0 && patient->diagnosis.config_hash != first->diagnosis.config_hash)
             find_at(doctor, patient->node, is_joining ? GRADE_HINT : GRADE_BAD, "configuration", "%s runs with a different mcomp.cfg than %s, %s",
                     patient->name, first->name, is_joining ? "which is normal while a node is being added: check again when it has joined"
                                : "so users may have different rights there: copy one file to all machines, and " RELOAD_TEXT);
@@ -179,7 +177,7 @@ static void check_configuration(struct doctor *doctor, struct checked_process *p
             find_at(doctor, patients[i].node, GRADE_BAD, "configuration",
                  "%s runs with a different mcomp.cfg, or with an older version of it, than %s is now: copy the file there and %s",
                  patients[i].name, ours.path,
-                 doctor->view->has_other_addresses[2 * patients[i].node + (patients[i].copy.second != 0)]
+                 doctor->view->has_other_addresses[2 * patients[i].node + patients[i].is_second]
                      ? RELOAD_ADDRESSES_TEXT
                      : advise(doctor, REMEDY_APPLY_CONFIG, patients, ours.security.on ? RELOAD_TEXT : "restart the server"));
     config_free(&ours);
@@ -189,12 +187,12 @@ static void check_versions(struct doctor *doctor, const struct checked_process *
 {
     const struct checked_process *first = NULL;
     for (uint32_t i = 0; i < count; i++) {
-        if (!patients[i].server[0])
+        if (!patients[i].state->status.server[0])
             continue;
         first = first ? first : &patients[i];
-        if (strcmp(first->server, patients[i].server) != 0) {
+        if (strcmp(first->state->status.server, patients[i].state->status.server) != 0) {
             find(doctor, GRADE_HINT, "versions", "%s runs %s, but %s runs %s: upgrade all servers before you use new features",
-                 first->name, first->server, patients[i].name, patients[i].server);
+                 first->name, first->state->status.server, patients[i].name, patients[i].state->status.server);
             return;
         }
     }
@@ -225,11 +223,11 @@ static void check_machine(struct doctor *doctor, const struct checked_process *p
     const struct config *config = doctor->config;
     const struct mcomp_diagnosis *diagnosis = &patient->diagnosis;
     char delay[UNITS_TEXT_BYTES];
-    if (patient->delay_ns >= DELAY_NS)
+    if (patient->state->delay_ns >= DELAY_NS)
         find_at(doctor, patient->node, GRADE_HINT, "processor",
                 "%s: the server had to wait up to %s for a processor in the last 10 s, and so did its clients: "
              "look for other programs on its machine, a limit (CPUQuota=, docker run --cpus=…), or a busy host of the virtual machine",
-             patient->name, units_format_duration(patient->delay_ns, delay));
+             patient->name, units_format_duration(patient->state->delay_ns, delay));
     char have[UNITS_TEXT_BYTES], want[UNITS_TEXT_BYTES];
     uint64_t preserve = config->snapshot.preserve_limit - config->snapshot.preserve_limit / 8; /* an eighth is there already */
     if (diagnosis->shared_memory_free_bytes < preserve)
@@ -262,8 +260,8 @@ static void check_memory(struct doctor *doctor, const struct checked_process *pa
         const struct mcomp_recovery *recovery = &patients[i].recovery;
         known += patients[i].has_recovery;
         if (!patients[i].has_recovery && patients[i].status == MCOMP_OK)
-            find_at(doctor, i, patients[i].restore_state == MCOMP_RESTORE_STATE_LOST ? GRADE_BAD : GRADE_HINT, "memory", "not checked: %s; %s",
-                    patients[i].recovery_error.text, patients[i].restore_state == MCOMP_RESTORE_STATE_LOST ? "the node lost its memory: see 'mcomp recover'"
+            find_at(doctor, i, patients[i].state->status.restore_state == MCOMP_RESTORE_STATE_LOST ? GRADE_BAD : GRADE_HINT, "memory", "not checked: %s; %s",
+                    patients[i].recovery_error.text, patients[i].state->status.restore_state == MCOMP_RESTORE_STATE_LOST ? "the node lost its memory: see 'mcomp recover'"
                                                                                                            : "check its disk, or use a longer --timeout");
         if (!patients[i].has_recovery)
             continue;
@@ -296,7 +294,7 @@ static void check_memory(struct doctor *doctor, const struct checked_process *pa
 static void check_restore(struct doctor *doctor, const struct checked_process *patients, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        enum mcomp_restore_state state = patients[i].restore_state;
+        enum mcomp_restore_state state = patients[i].state->status.restore_state;
         if (state == MCOMP_RESTORE_STATE_NONE || (state == MCOMP_RESTORE_STATE_LOST && !is_denied(&patients[i])))
             continue;
         if (is_denied(&patients[i]))
@@ -322,18 +320,18 @@ static uint32_t find_pair(const struct machines *machines, uint32_t count)
 /** Reports a node with one copy. */
 static void report_single_copy(struct doctor *doctor, const struct checked_process *patient)
 {
-    const struct mcomp_copy_state *copy = &patient->copy;
+    const struct mcomp_copy_state *copy = &patient->state->copy;
     const struct config_node *node = &doctor->config->node[patient->node];
     char remedy[ERR_TEXT_BYTES] = "'mcomp copies --wait 1h' returns when it has two";
-    if (patient->restore_state == MCOMP_RESTORE_STATE_LOST)
+    if (patient->state->status.restore_state == MCOMP_RESTORE_STATE_LOST)
         snprintf(remedy, sizeof remedy, "recover the node first");
-    else if (patient->copy_reason == REASON_PARTNER_ABSENT)
+    else if (patient->state->role_reason == REASON_PARTNER_ABSENT)
         snprintf(remedy, sizeof remedy, "check that 'mcompd --node %" PRIu32 "%s' runs at %s", patient->node, copy->second ? "" : " --second",
                  copy->second ? node->address.text : node->second_address.text);
-    else if (patient->copy_reason > REASON_OTHER) /* the text has the cause, and waiting may not help */
+    else if (patient->state->role_reason > REASON_OTHER) /* the text has the cause, and waiting may not help */
         snprintf(remedy, sizeof remedy, "see 'Two copies' in docs/run/troubleshooting.md");
     find_effect(doctor, CAUSED_BY_OUTAGE, patient->node, GRADE_BAD, "copies", "node %" PRIu32 " has %s" REMEDY ": %s: %s", patient->node,
-            patient->journal.state == MCOMP_JOURNAL_STATE_WHOLE ? "its data on one disk only" : "only one copy of its data", copy->text, remedy);
+            patient->state->journal.state == MCOMP_JOURNAL_STATE_WHOLE ? "its data on one disk only" : "only one copy of its data", copy->text, remedy);
 }
 
 /** Nodes that the next failure would take away. */
@@ -343,10 +341,10 @@ static void check_copies(struct doctor *doctor, const struct checked_process *pa
     char nodes[NODE_SET_TEXT_BYTES];
     uint32_t well = 0, known = 0, off = 0;
     for (uint32_t i = 0; i < count; i++) {
-        const struct mcomp_copy_state *copy = &patients[i].copy;
+        const struct mcomp_copy_state *copy = process_survey_get_copy(&doctor->view->survey, i);
         known += copy->copies > 0;
         well += copy->copies > 1;
-        switched_off.has[i] = copy->copies == 1 && patients[i].copy_reason == REASON_COPIES_OFF;
+        switched_off.has[i] = copy->copies == 1 && patients[i].state->role_reason == REASON_COPIES_OFF;
         off += switched_off.has[i];
         if (copy->copies == 1 && !switched_off.has[i])
             report_single_copy(doctor, &patients[i]);
@@ -374,7 +372,7 @@ static void check_marks(struct doctor *doctor, const struct checked_process *pat
     char age[UNITS_TEXT_BYTES];
     uint64_t longest_ms = 0;
     for (uint32_t i = 0; i < count; i++)
-        longest_ms = patients[i].journal.unmarked_ms > longest_ms ? patients[i].journal.unmarked_ms : longest_ms;
+        longest_ms = patients[i].state->journal.unmarked_ms > longest_ms ? patients[i].state->journal.unmarked_ms : longest_ms;
     if (longest_ms > UNMARKED_MS)
         find_effect(doctor, CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "journal",
                     "a power cut of all machines would cost the changes of the last %s" REMEDY ": the snapshot processes make no common mark in "
@@ -388,11 +386,11 @@ static void check_journals(struct doctor *doctor, const struct checked_process *
     bool lax = doctor->config->journal.mode == CONFIG_JOURNAL_1S;
     bool is_mode_known = doctor->config->journal.mode != CONFIG_JOURNAL_OFF; /* only the servers' file has the mode */
     for (uint32_t i = 0; i < count; i++) {
-        const struct mcomp_journal *journal = &patients[i].journal;
+        const struct mcomp_journal *journal = &patients[i].state->journal;
+        const char *side = !process_survey_get_copy(&doctor->view->survey, i)->role ? "" : patients[i].is_second ? ", second process" : ", home process";
         known += journal->state != MCOMP_JOURNAL_STATE_NONE;
-        whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].journal_warning[0];
-        disks_check_journal(&doctor->findings, i, !patients[i].copy.role ? "" : patients[i].copy.second ? ", second process" : ", home process", journal,
-                            patients[i].journal_warning);
+        whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].state->journal_warning[0];
+        disks_check_journal(&doctor->findings, i, side, journal, patients[i].state->journal_warning);
         if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
             find_effect(doctor, CAUSED_BY_DISK, i, GRADE_BAD, "journal",
                         "node %" PRIu32 " takes no changes, since it cannot write its journal: %s", i, journal->text);
@@ -408,7 +406,7 @@ static void check_journals(struct doctor *doctor, const struct checked_process *
     if (causes_find(doctor->findings.causes, CAUSED_BY_DISK, MCOMP_NO_NODE)) /* An idle journal has not noticed it yet. */
         whole = 0;
     if (doctor->config->copies > 1)
-        disks_check(&doctor->findings, doctor->disks, count);
+        disks_check(&doctor->findings, &doctor->view->survey);
     else if (known && whole == known && !is_mode_known)
         find(doctor, GRADE_OK, "journal", "%" PRIu32 " of %" PRIu32 " nodes have a complete journal, and survive a power cut", whole, count);
     else if (known && whole == known)
@@ -424,7 +422,7 @@ static void check_standby_access(struct doctor *doctor)
         const struct mcomp_error *error = &doctor->view->survey.state[i / 2][i % 2].error;
         const struct checked_process *primary = &doctor->processes[i / 2];
         bool is_unreachable = error->status == MCOMP_UNAVAILABLE || error->status == MCOMP_DEADLINE_EXCEEDED;
-        if (error->status != MCOMP_OK && primary->status == MCOMP_OK && (!is_unreachable || primary->copy.copies == 2))
+        if (error->status != MCOMP_OK && primary->status == MCOMP_OK && (!is_unreachable || process_has_backup(primary->state)))
             find_effect(doctor, CAUSED_BY_OUTAGE, i / 2, GRADE_BAD, "standby",
                         "after a takeover, this client could not use %s" REMEDY ": %s; check that process, %s",
                     process_format_name(i / 2, i % 2, false, name), error->text, is_unreachable ? "and the firewall" : "its certificates and its mcomp.cfg");
@@ -439,16 +437,16 @@ static void check_standby(struct doctor *doctor, const struct checked_process *p
         find_at(doctor, node, GRADE_HINT, "standby", "the machine of %s is not checked: %s", patient->name,
                 patient->status == MCOMP_UNIMPLEMENTED ? "it runs, but is starting, or waits for the council"
                                                        : patient->error.text);
-    if (doctor->view->survey.state[node][patient->copy.second].is_state_unsafe)
+    if (patient->state->is_state_unsafe)
         find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "memory",
                     "%s would not notice a loss of its memory after a reboot" REMEDY ": make its state directory writable, and "
                 "restart it", patient->name);
-    disks_check_journal(&doctor->findings, node, patient->copy.second ? ", second process" : ", home process", &patient->journal, patient->journal_warning);
-    if (patient->journal.state == MCOMP_JOURNAL_STATE_FAILS)
+    disks_check_journal(&doctor->findings, node, patient->is_second ? ", second process" : ", home process", &patient->state->journal, patient->state->journal_warning);
+    if (patient->state->journal.state == MCOMP_JOURNAL_STATE_FAILS)
         find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "standby",
-                    "%s cannot write its journal: %s" REMEDY "; repair or replace that disk", patient->name, patient->journal.text);
+                    "%s cannot write its journal: %s" REMEDY "; repair or replace that disk", patient->name, patient->state->journal.text);
     char start[64];
-    snprintf(start, sizeof start, "start 'mcomp-snapd --node %" PRIu32 "%s' there", node, patient->copy.second ? " --second" : "");
+    snprintf(start, sizeof start, "start 'mcomp-snapd --node %" PRIu32 "%s' there", node, patient->is_second ? " --second" : "");
     if (patient->snapshot_problem[0])
         find_at(doctor, node, GRADE_BAD, "snapshots", "%s: %s; without it, every snapshot fails after a takeover", patient->snapshot_problem,
                 advise(doctor, REMEDY_READ_LOG, patient, start));
@@ -487,7 +485,7 @@ static void check_security(struct doctor *doctor, const struct checked_process *
 {
     uint32_t secure = 0, found = process_survey_check_certificates(&doctor->view->survey, &doctor->findings);
     for (uint32_t i = 0; i < count; i++) {
-        const struct mcomp_security *security = &patients[i].security;
+        const struct mcomp_security *security = &patients[i].state->security;
         secure += security->secure != 0;
         if (security->exposed)
             find_at(doctor, i, GRADE_HINT, "security", "anyone who can connect to node %" PRIu32 " at %s may read and change everything: add a section "
@@ -505,10 +503,10 @@ static void check_oplog(struct doctor *doctor, const struct checked_process *pat
     if (patient->has_recovery && patient->recovery.oplog_problem[0])
         find_at(doctor, patient->node, GRADE_BAD, "operation log", "node %" PRIu32 ": %s: make room on that disk, or name another file by oplog in mcomp.cfg",
              patient->node, patient->recovery.oplog_problem);
-    else if (patient->oplog_dropped)
+    else if (patient->state->status.oplog_dropped)
         find_at(doctor, patient->node, GRADE_HINT, "operation log",
              "node %" PRIu32 " has lost %" PRIu64 " lines since its server started: the disk was full, or is too slow for so many operations", patient->node,
-             patient->oplog_dropped);
+             patient->state->status.oplog_dropped);
 }
 
 /** The nodes that cannot reach one node. */
@@ -578,7 +576,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
     char age[UNITS_TEXT_BYTES];
     uint64_t now_ns = clock_utc_ns();
     if (status->last_error[0]) {
-        bool is_full = reason_resolve(status->last_error_reason, status->last_error) == REASON_DISK_FULL;
+        bool is_full = (enum reason)status->last_error_reason == REASON_DISK_FULL;
         find_effect(doctor, is_full ? CAUSED_BY(CAUSE_DISK_FULL) : CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "snapshots",
                     "the last one failed: %s", status->last_error);
         return;
@@ -618,7 +616,7 @@ static void check_snapshots(struct doctor *doctor, const struct checked_process 
         bool has_only_standbys = is_down(&patients[i]) && patients[i].snapshot_reason == REASON_STANDBY;
         if (patients[i].snapshot_problem[0] && !has_only_standbys)
             find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY(CAUSE_MEMORY_DELETED), i, GRADE_BAD, "snapshots",
-                        "%s" REMEDY ": %s; without it, every snapshot fails", patients[i].snapshot_problem,
+                        "%s" REMEDY ": %s; without it, every snapshot fails", MARK_REMEDY(patients[i].snapshot_reason, patients[i].snapshot_problem),
                         advise(doctor, REMEDY_READ_LOG, &patients[i], "start mcomp-snapd there"));
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->node == i)
@@ -653,7 +651,7 @@ static void check_snapshots(struct doctor *doctor, const struct checked_process 
 
 static bool is_serving(const struct checked_process *patient)
 {
-    return (patient->status == MCOMP_OK || is_denied(patient)) && patient->restore_state == MCOMP_RESTORE_STATE_NONE;
+    return (patient->status == MCOMP_OK || is_denied(patient)) && patient->state->status.restore_state == MCOMP_RESTORE_STATE_NONE;
 }
 
 /** Returns false if some regions may be hidden from this user. */
@@ -687,8 +685,7 @@ static void check_structures(struct doctor *doctor, const struct checked_process
                     "capacity, dictionaries, queues and logs are not checked until all nodes serve their data");
     if (serving < count)
         return;
-    structure_check(doctor->grid, growth_common_mode(doctor->growth, count), doctor->growth, sees_all_regions, cli_timeout_ms(doctor->cli),
-                    take_structure, doctor);
+    structure_check(&doctor->view->survey, sees_all_regions, cli_timeout_ms(doctor->cli), take_structure, doctor);
 }
 
 /* ---- the command ---- */
@@ -696,12 +693,12 @@ static void check_structures(struct doctor *doctor, const struct checked_process
 static enum cli_exit examine(struct doctor *doctor)
 {
     struct checked_process *patients = doctor->processes;
-    uint32_t count = doctor_query_nodes(doctor), total = doctor_query_standbys(doctor, count);
+    uint32_t count, total = doctor_query(doctor, &count);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, total);
         check_versions(doctor, patients, total);
         check_clocks(doctor, patients, total);
-        growth_check(&doctor->findings, doctor->grid, doctor->growth, count, cli_timeout_ms(doctor->cli));
+        growth_check(&doctor->findings, &doctor->view->survey, cli_timeout_ms(doctor->cli));
     }
     for (uint32_t i = 0; i < total; i++)
         if (patients[i].status == MCOMP_OK)
@@ -737,14 +734,10 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     if (cli->connect && discover_snapd_addresses(grid, &config, &doctor.snapd_error) == MCOMP_OK)
         doctor.snapd_error.status = MCOMP_OK; /* a node may have failed before another one responded */
     doctor.processes = calloc((size_t)3 * GRID_NODES_MAX, sizeof *doctor.processes);
-    doctor.growth = calloc(GRID_NODES_MAX, sizeof *doctor.growth);
-    doctor.disks = calloc(GRID_NODES_MAX, sizeof *doctor.disks);
     doctor.view = grid_view_open(cli, grid, &config);
-    enum cli_exit code = doctor.view && doctor.processes && doctor.growth && doctor.disks ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
+    enum cli_exit code = doctor.view && doctor.processes ? examine(&doctor) : cli_quit(cli, CLI_FAILED, "out of memory");
     grid_view_close(doctor.view);
     free(doctor.processes);
-    free(doctor.disks);
-    free(doctor.growth);
     config_free(&config);
     return code;
 }

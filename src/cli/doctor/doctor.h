@@ -3,9 +3,7 @@
 #ifndef CLI_DOCTOR_DOCTOR_H
 #define CLI_DOCTOR_DOCTOR_H
 
-#include "cli/admin/disks_check.h"
 #include "cli/inspect/findings.h"
-#include "cli/inspect/growth.h"
 #include "cli/machine/health.h"
 #include "cli/machine/view.h"
 #include "mcomp_look.h"
@@ -23,36 +21,27 @@ struct doctor {
     char advice[ERR_TEXT_BYTES];       /* The result of advise(). */
     struct checked_process *processes; /* Owned. One for each node, then one for each responding standby. */
     struct grid_view *view;            /* Owned. */
-    struct node_growth *growth;        /* Owned. GRID_NODES_MAX elements. */
-    struct disks_report *disks;        /* Owned. One for each node. */
     struct mcomp_error snapd_error;    /* Set if the nodes did not report their snapshot processes. */
 };
 
-/** What the process that serves a node, or a standby, has reported. */
+/** The survey's entry for the process that serves a node, or for a standby, and what only the doctor asks it. */
 struct checked_process {
     const struct doctor *doctor;
+    const struct process_state *state; /* Zero if no process serves the node. */
     uint32_t node;
+    bool is_second;
     char name[PROCESS_NAME_BYTES];
-    enum mcomp_status status;
+    enum mcomp_status status; /* Of the diagnosis. UNIMPLEMENTED if a standby is not ready for one. */
     struct mcomp_error error;
     struct mcomp_diagnosis diagnosis;
-    bool has_recovery; /* Version 0.1 does not report its recovery state. */
+    bool has_recovery;
     struct mcomp_recovery recovery;
     struct mcomp_error recovery_error; /* Set unless has_recovery. */
-    struct mcomp_security security;
-    struct mcomp_copy_state copy; /* Zero with copies = 1, or if unknown. */
-    struct mcomp_journal journal; /* Zero without a journal, or if unknown. */
-    char journal_warning[256];    /* About the journal's file system, or empty. */
-    char server[64];              /* The program and its version, or empty if unknown. */
-    uint64_t oplog_dropped;       /* Lines missing from the operation log. */
-    uint64_t delay_ns;            /* The server's longest recent wait for a CPU. */
-    enum mcomp_restore_state restore_state;
     uint64_t request_ns, response_ns; /* When the diagnosis was requested and received, since 1970. */
     exchange_response *round;         /* Owned. The status of the snapshot process, or NULL. */
     char snapshot_problem[ERR_TEXT_BYTES];
     bool is_snapshot_denied; /* snapshot_problem is about the user's rights. */
-    /* The codes for `error`, copy.text and snapshot_problem. */
-    enum reason error_reason, copy_reason, snapshot_reason;
+    enum reason error_reason, snapshot_reason; /* The codes for `error` and snapshot_problem. */
 };
 
 static inline bool is_down(const struct checked_process *process)
@@ -72,10 +61,8 @@ static inline bool is_broken_link(const struct mcomp_peer_state *peer, const str
     return !peer->round_trip_ns && peer->node < count && !is_down(&processes[peer->node]);
 }
 
-/** Queries all nodes in parallel, fills the first entries of doctor->processes, and returns their number. */
-uint32_t doctor_query_nodes(struct doctor *doctor);
-
-/** Refreshes doctor->view, and appends the responding standbys to the `count` processes. Returns the new total. */
-uint32_t doctor_query_standbys(struct doctor *doctor, uint32_t count);
+/** Refreshes doctor->view, and fills doctor->processes. Returns their number, of which the first *count are those of
+ *  the nodes. */
+uint32_t doctor_query(struct doctor *doctor, uint32_t *count);
 
 #endif

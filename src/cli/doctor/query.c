@@ -4,12 +4,9 @@
 
 #include "base/clock.h"
 #include "base/parallel.h"
-#include "cli/grid_nodes.h"
 #include "cli/doctor/doctor.h"
 #include "cli/reasons.h"
-#include "client/admin/copies.h"
 #include "client/admin/diagnose.h"
-#include "client/admin/quotas.h"
 
 #define SAMPLED_PEERS 8u /* The number of peers that each node probes, with more than ALL_LINKS_NODES nodes. */
 
@@ -36,66 +33,28 @@ static void query_diagnosis(struct checked_process *process, struct mcomp *grid,
         process->status == MCOMP_OK ? REASON_NONE : reason_of_error(grid, process->node, &process->error);
 }
 
-static void query_delay_and_journal(struct checked_process *process, struct mcomp *grid, uint32_t timeout_ms)
-{
-    struct mcomp_error ignored;
-    if (mcomp_node_delay(grid, process->node, &process->delay_ns, timeout_ms, &ignored) != MCOMP_OK)
-        process->delay_ns = 0;
-    if (mcomp_node_journal(grid, process->node, &process->journal, timeout_ms, &ignored) != MCOMP_OK)
-        process->journal = (struct mcomp_journal){0};
-    if (process->journal.state == MCOMP_JOURNAL_STATE_NONE ||
-        mcomp_node_journal_warning(grid, process->node, process->journal_warning, timeout_ms, &ignored) != MCOMP_OK)
-        process->journal_warning[0] = 0;
-}
-
-static void query_server(struct checked_process *process, uint32_t timeout_ms)
+static void query_node(struct checked_process *process, uint32_t timeout_ms)
 {
     const struct doctor *doctor = process->doctor;
-    query_diagnosis(process, doctor->grid, timeout_ms);
-    if (is_down(process))
-        return; /* each further query would wait as long */
-    struct mcomp_error ignored;
-    process->has_recovery = mcomp_node_recovery(doctor->grid, process->node, 0, &process->recovery, timeout_ms,
-                                                &process->recovery_error) == MCOMP_OK;
-    if (mcomp_node_security(doctor->grid, process->node, &process->security, timeout_ms, &ignored) != MCOMP_OK)
-        process->security = (struct mcomp_security){0};
-    struct mcomp_node_status status;
-    if (mcomp_node_status(doctor->grid, process->node, &status, timeout_ms, &ignored) == MCOMP_OK) {
-        snprintf(process->server, sizeof process->server, "%s", status.server);
-        process->oplog_dropped = status.oplog_dropped;
-        process->restore_state = status.restore_state;
-    }
-    growth_query(doctor->grid, process->node, &doctor->growth[process->node], timeout_ms);
-    query_delay_and_journal(process, doctor->grid, timeout_ms);
-    uint32_t code = 0;
-    if (doctor->config->copies < 2 ||
-        copy_query(doctor->grid, process->node, &process->copy, &code, timeout_ms, &ignored) != MCOMP_OK)
-        process->copy = (struct mcomp_copy_state){0};
-    process->copy_reason = reason_resolve(code, process->copy.text);
-    struct disks_report *report = &doctor->disks[process->node];
-    if (process->copy.role &&
-        mcomp_node_disks(doctor->grid, process->node, &report->disks, timeout_ms, &ignored) == MCOMP_OK)
-        report->copy = process->copy;
-}
-
-static void query_node(void *arg, uint32_t node)
-{
-    const struct doctor *doctor = arg;
-    struct checked_process *process = &doctor->processes[node];
     struct exchange exchange = {0};
     struct err err;
-    uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
-    process->doctor = doctor;
-    process->node = node;
-    query_server(process, timeout_ms);
-    process_format_name(node, process->copy.second, true, process->name);
+    if (process->state->has_responded) {
+        query_diagnosis(process, doctor->grid, timeout_ms);
+    } else {
+        process->error = doctor->view->survey.outage[process->node];
+        process->error_reason = doctor->view->survey.outage_reason[process->node];
+        process->status = process->error.status;
+    }
+    if (process->state->has_responded && !is_down(process)) /* a further query would wait as long */
+        process->has_recovery = mcomp_node_recovery(doctor->grid, process->node, 0, &process->recovery, timeout_ms,
+                                                    &process->recovery_error) == MCOMP_OK;
     if (!doctor->config->node[process->node].snapshot_address.host[0])
         return;
     uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
     if (exchange_open(&exchange, doctor->config, NULL, process->node, deadline_ns, &err) != MCOMP_OK ||
         exchange_ask_round(&exchange, true, deadline_ns, &process->round, &err) != MCOMP_OK) {
         snprintf(process->snapshot_problem, sizeof process->snapshot_problem, "%s", err.text);
-        process->snapshot_reason = reason_resolve(err.reason, err.text);
+        process->snapshot_reason = err.reason;
         process->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
     }
     exchange_close(&exchange);
@@ -120,14 +79,6 @@ static void widen_sample(struct doctor *doctor, struct checked_process *processe
         run_parallel(query_all_links, processes, sizeof *processes, count);
 }
 
-uint32_t doctor_query_nodes(struct doctor *doctor)
-{
-    uint32_t count =
-        grid_nodes_query_all(doctor->grid, doctor->config, cli_timeout_ms(doctor->cli), query_node, doctor);
-    widen_sample(doctor, doctor->processes, count);
-    return count;
-}
-
 /** Checks that the snapshot process next to a standby responds. It refuses the request, since it does not act for the
  * node. */
 static void query_standby_snapd(struct checked_process *process, uint32_t timeout_ms)
@@ -139,7 +90,7 @@ static void query_standby_snapd(struct checked_process *process, uint32_t timeou
     struct exchange exchange = {0};
     struct err err;
     uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
-    if (exchange_open_process(&exchange, config, NULL, process->node, process->copy.second, deadline_ns, &err) !=
+    if (exchange_open_process(&exchange, config, NULL, process->node, process->is_second, deadline_ns, &err) !=
             MCOMP_OK ||
         exchange_send(&exchange, &request, deadline_ns, &err) != MCOMP_OK ||
         exchange_receive(&exchange, deadline_ns, &response, &err) != MCOMP_OK)
@@ -148,46 +99,48 @@ static void query_standby_snapd(struct checked_process *process, uint32_t timeou
     exchange_close(&exchange);
 }
 
-static void *query_standby(void *arg)
+static void query_standby(struct checked_process *process, uint32_t timeout_ms)
 {
-    struct checked_process *process = arg;
     const struct doctor *doctor = process->doctor;
-    const struct process_state *state = &doctor->view->survey.state[process->node][process->copy.second];
-    struct mcomp *grid = doctor->view->survey.handle[process->copy.second];
-    uint32_t timeout_ms = cli_timeout_ms(doctor->cli);
-    struct mcomp_node_status status;
-    process_format_name(process->node, process->copy.second, false, process->name);
-    process->security.secure = state->certificate_end_s != 0;
-    process->status = mcomp_node_status(grid, process->node, &status, timeout_ms, &process->error);
-    if (process->status != MCOMP_OK)
-        return NULL;
-    snprintf(process->server, sizeof process->server, "%s", status.server);
-    query_delay_and_journal(process, grid, timeout_ms);
-    if (state->council_members && state->role != MCOMP_COPY_ROLE_PRIMARY)
-        query_diagnosis(process, grid, timeout_ms);
+    if (process->state->council_members && process->state->copy.role != MCOMP_COPY_ROLE_PRIMARY)
+        query_diagnosis(process, doctor->view->survey.handle[process->is_second], timeout_ms);
     else
         process->status = MCOMP_UNIMPLEMENTED;
     if (doctor->config->node[process->node].second_snapshot_address.host[0])
         query_standby_snapd(process, timeout_ms);
+}
+
+static void *query_process(void *arg)
+{
+    struct checked_process *process = arg;
+    const bool is_standby = process->state->has_responded && !process->state->is_serving;
+    process_format_name(process->node, process->is_second, !is_standby, process->name);
+    if (is_standby)
+        query_standby(process, cli_timeout_ms(process->doctor->cli));
+    else
+        query_node(process, cli_timeout_ms(process->doctor->cli));
     return NULL;
 }
 
-uint32_t doctor_query_standbys(struct doctor *doctor, uint32_t count)
+uint32_t doctor_query(struct doctor *doctor, uint32_t *count)
 {
-    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
-    uint32_t total = count;
-    for (uint32_t i = 0; i < count; i++)
-        outages[i] = is_down(&doctor->processes[i]) ? &doctor->processes[i].error : NULL;
-    grid_view_refresh_nodes(doctor->view, count, outages, cli_timeout_ms(doctor->cli));
+    const struct process_survey *survey = &doctor->view->survey;
+    grid_view_refresh(doctor->view, cli_timeout_ms(doctor->cli));
     doctor->findings.causes = &doctor->view->causes;
-    doctor->findings.runner = doctor->view->survey.runner;
-    for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++) {
-        const struct process_state *state = &doctor->view->survey.state[i / 2][i % 2];
+    doctor->findings.runner = survey->runner;
+    uint32_t total = *count = config_node_count(doctor->config);
+    for (uint32_t i = 0; i < total; i++)
+        doctor->processes[i] = (struct checked_process){.doctor = doctor,
+                                                        .state = process_survey_get_serving(survey, i),
+                                                        .node = i,
+                                                        .is_second = process_survey_get_copy(survey, i)->second};
+    for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
+        const struct process_state *state = &survey->state[i / 2][i % 2];
         if (state->has_responded && !state->is_serving)
             doctor->processes[total++] =
-                (struct checked_process){.doctor = doctor, .node = i / 2, .copy.second = i % 2 != 0};
+                (struct checked_process){.doctor = doctor, .state = state, .node = i / 2, .is_second = i % 2};
     }
-    if (total > count)
-        run_parallel(query_standby, doctor->processes + count, sizeof *doctor->processes, total - count);
+    run_parallel(query_process, doctor->processes, sizeof *doctor->processes, total);
+    widen_sample(doctor, doctor->processes, *count);
     return total;
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/parallel.h"
 #include "base/units.h"
 #include "cli/admin/processes.h"
 #include "cli/commands.h"
@@ -36,93 +37,74 @@ static const struct arg_spec options[] = {
              "whose address is this machine's"},
 };
 
-/** One node and what it is asked. */
+/** A node's entry in the survey, and what only this command asks for. */
 struct asked {
-    struct mcomp *grid; /* borrowed */
-    uint32_t node, timeout_ms;
-    enum mcomp_status outcome;
-    struct mcomp_node_status status; /* when outcome is OK */
-    struct mcomp_error error;        /* else */
+    const struct process_survey *survey;
+    const struct process_state *state;   /* of the process that serves the node; zero if there is none */
+    const struct mcomp_error *error;     /* why there is none */
+    const struct mcomp_copy_state *copy; /* zero: the node has one copy of each byte, or has not told */
+    uint32_t node;
     bool has_recovery;
-    struct mcomp_recovery recovery;  /* if has_recovery: servers of the first release do not tell */
-    struct mcomp_security *security; /* owned; NULL: it has not told */
-    struct mcomp_copy_state copy;    /* zero: the node has one copy of each byte, or has not told */
-    struct mcomp_journal journal;    /* zero: the node has none, or has not told */
-    struct mcomp_disks disks;
-    struct node_growth growth;
-    const struct config *config;     /* borrowed */
-    bool ask_snapshot;               /* its snapshot process, too */
-    uint64_t snapshot_timeout_ns;
-    json_t *snapshot;                /* owned; what that says */
+    struct mcomp_recovery recovery;
+    json_t *snapshot;                    /* owned; what its snapshot process says, with --json */
 };
-
-static void query_node(struct asked *asked)
-{
-    struct mcomp_error ignored;
-    asked->outcome = mcomp_node_status(asked->grid, asked->node, &asked->status, asked->timeout_ms, &asked->error);
-    if (asked->outcome == MCOMP_OK)
-        growth_query(asked->grid, asked->node, &asked->growth, asked->timeout_ms);
-    bool is_member = asked->outcome == MCOMP_OK && !asked->growth.is_joining; /* a joining server answers only status queries */
-    asked->has_recovery = is_member && mcomp_node_recovery(asked->grid, asked->node, 0, &asked->recovery, asked->timeout_ms, &ignored) == MCOMP_OK;
-    asked->security = asked->outcome == MCOMP_OK ? malloc(sizeof *asked->security) : NULL;
-    if (asked->security && mcomp_node_security(asked->grid, asked->node, asked->security, asked->timeout_ms, &ignored) != MCOMP_OK) {
-        free(asked->security);
-        asked->security = NULL;
-    }
-    if (asked->outcome != MCOMP_OK || asked->config->copies < 2 ||
-        mcomp_node_copy(asked->grid, asked->node, &asked->copy, asked->timeout_ms, &ignored) != MCOMP_OK)
-        asked->copy = (struct mcomp_copy_state){0};
-    if (asked->outcome != MCOMP_OK || mcomp_node_journal(asked->grid, asked->node, &asked->journal, asked->timeout_ms, &ignored) != MCOMP_OK)
-        asked->journal = (struct mcomp_journal){0};
-    if (!asked->copy.role || !asked->journal.state || mcomp_node_disks(asked->grid, asked->node, &asked->disks, asked->timeout_ms, &ignored) != MCOMP_OK)
-        asked->disks = (struct mcomp_disks){0};
-    if (asked->ask_snapshot)
-        asked->snapshot = snapshot_ask_node(asked->config, asked->node, asked->snapshot_timeout_ns);
-}
 
 /** The nodes that the command shows. */
 struct report {
-    struct asked prototype, *asked; /* `asked` is owned */
+    struct asked *asked;            /* owned */
     uint32_t count;
-    bool is_whole_grid;
+    bool is_whole_grid, has_health;
     struct pending_node *pending;   /* owned; the added nodes that have not joined */
     uint32_t pending_count;
-    struct grid_view *view;         /* owned; NULL with --node */
+    struct grid_view *view;         /* owned */
 };
 
-static void query_joined_node(void *arg, uint32_t node)
+static void *query_details(void *arg)
 {
-    const struct report *report = arg;
-    report->asked[node] = report->prototype;
-    report->asked[node].node = node;
-    query_node(&report->asked[node]);
+    struct asked *asked = arg;
+    const struct process_survey *survey = asked->survey;
+    asked->state = process_survey_get_serving(survey, asked->node);
+    asked->error = &survey->outage[asked->node];
+    asked->copy = process_survey_get_copy(survey, asked->node);
+    bool is_member = asked->state->has_responded && !asked->state->growth.is_joining; /* a joining server answers only status queries */
+    asked->has_recovery = is_member && mcomp_node_recovery(survey->grid, asked->node, 0, &asked->recovery, cli_timeout_ms(survey->cli), NULL) == MCOMP_OK;
+    if (survey->cli->json)
+        asked->snapshot = snapshot_ask_node(survey->config, asked->node, snapshot_timeout_ns(survey->cli));
+    return NULL;
 }
 
-static void query_whole_grid(struct report *report)
+/** Queries one node, or all if `node` is MCOMP_NO_NODE. */
+static void query_grid(const struct cli *cli, struct report *report, uint32_t node)
 {
-    const struct asked *prototype = &report->prototype;
-    const char *join_text = "";
-    enum runner runner = RUNNER_UNKNOWN;
+    struct process_survey *survey = &report->view->survey;
+    const bool is_all = node == MCOMP_NO_NODE;
     bool has_response = false;
-    report->count = grid_nodes_query_all(prototype->grid, prototype->config, prototype->timeout_ms, query_joined_node, report);
+    report->has_health = is_all && !cli->json;
+    if (report->has_health)
+        grid_view_refresh(report->view, cli_timeout_ms(cli));
+    else if (is_all)
+        process_survey_run(survey, cli_timeout_ms(cli));
+    else
+        process_survey_query_node(survey, node, cli_timeout_ms(cli));
+    report->count = is_all ? config_node_count(survey->config) : 1;
     for (uint32_t i = 0; i < report->count; i++) {
-        has_response |= report->asked[i].outcome == MCOMP_OK;
-        join_text = join_text[0] ? join_text : report->asked[i].growth.join_text;
-        runner = runner != RUNNER_UNKNOWN ? runner : report->asked[i].growth.runner;
+        report->asked[i] = (struct asked){.survey = survey, .node = is_all ? i : node};
+        has_response |= is_all && survey->outage[i].status == MCOMP_OK;
     }
+    run_parallel(query_details, report->asked, sizeof *report->asked, report->count);
     if (has_response) /* otherwise it is unknown which nodes have joined */
-        report->pending = growth_find_pending(prototype->grid, prototype->config, report->count, join_text, runner, prototype->timeout_ms,
-                                              &report->pending_count);
+        report->pending = growth_find_pending(survey, cli_timeout_ms(cli), &report->pending_count);
+    report->is_whole_grid = is_all || (config_listed_nodes(survey->config) == 1 && report->asked->state->growth.node_count <= 1);
 }
 
 static const char *state_name(const struct asked *asked)
 {
-    switch (asked->outcome) {
+    switch (asked->error->status) {
     case MCOMP_OK:
-        if (asked->growth.is_joining)
+        if (asked->state->growth.is_joining)
             return "joining";
-        return asked->status.restore_state == MCOMP_RESTORE_STATE_NONE   ? "up"
-               : asked->status.restore_state == MCOMP_RESTORE_STATE_LOST ? "lost"
+        return asked->state->status.restore_state == MCOMP_RESTORE_STATE_NONE   ? "up"
+               : asked->state->status.restore_state == MCOMP_RESTORE_STATE_LOST ? "lost"
                                                                          : "restoring";
     case MCOMP_UNAVAILABLE:
     case MCOMP_DEADLINE_EXCEEDED:
@@ -138,7 +120,7 @@ static const char *state_name(const struct asked *asked)
 /** Of the process that serves the node, or should. */
 static const char *address_of(const struct asked *asked)
 {
-    return asked->copy.second ? copies_address(asked->config, asked->node, &asked->copy) : mcomp_node_address(asked->grid, asked->node);
+    return asked->copy->second ? copies_address(asked->survey->config, asked->node, asked->copy) : mcomp_node_address(asked->survey->grid, asked->node);
 }
 
 /* ---- the table ---- */
@@ -196,22 +178,22 @@ static void fill_up(struct table_cell *row, const struct mcomp_node_status *stat
 static void fill_copies(struct table_cell *cell, const struct asked *asked)
 {
     char text[COPIES_TEXT_BYTES];
-    snprintf(cell->text, TABLE_CELL_BYTES, "%s", copies_format_count(&asked->copy, asked->status.segment_size, text));
-    cell->colour = asked->copy.copies > 1 ? COLOUR_GREEN : COLOUR_YELLOW;
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s", copies_format_count(asked->copy, asked->state->status.segment_size, text));
+    cell->colour = asked->copy->copies > 1 ? COLOUR_GREEN : COLOUR_YELLOW;
 }
 
 static void fill_journal(struct table_cell *cell, const struct asked *asked)
 {
-    bool is_whole = asked->journal.state == MCOMP_JOURNAL_STATE_WHOLE;
+    bool is_whole = asked->state->journal.state == MCOMP_JOURNAL_STATE_WHOLE;
     /* The node has a journal that our configuration does not mention. Nodes do not report its mode, so the cell can only show that it is on. */
-    bool is_on = asked->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy.role;
-    if (is_whole && asked->copy.copies == 2 && asked->disks.count < 2) { /* the backup has no complete journal */
+    bool is_on = asked->survey->config->journal.mode == CONFIG_JOURNAL_OFF && is_whole && !asked->copy->role;
+    if (is_whole && asked->copy->copies == 2 && asked->state->disks.count < 2) { /* the backup has no complete journal */
         snprintf(cell->text, TABLE_CELL_BYTES, "-");
         cell->colour = COLOUR_YELLOW;
         return;
     }
-    snprintf(cell->text, TABLE_CELL_BYTES, "%s", is_on ? "on" : journal_state_text(&asked->journal, asked->config->journal.mode == CONFIG_JOURNAL_1S));
-    cell->colour = is_whole && !asked->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s", is_on ? "on" : journal_state_text(&asked->state->journal, asked->survey->config->journal.mode == CONFIG_JOURNAL_1S));
+    cell->colour = is_whole && !asked->state->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
 }
 
 /** Zeros that are none: the node does not tell this user what others do. */
@@ -225,7 +207,7 @@ static void print_people(const struct cli *cli, const struct asked *asked, uint3
 {
     const struct mcomp_security **nodes = calloc(count, sizeof *nodes);
     for (uint32_t i = 0; nodes && i < count; i++)
-        nodes[i] = asked[i].security;
+        nodes[i] = &asked[i].state->security;
     if (nodes)
         connected_users_print(cli, &(struct connected_users){nodes, count});
     free(nodes);
@@ -237,12 +219,12 @@ static void print_summary(const struct mcomp *grid, const struct asked *asked, u
     bool partial = false;
     char size[UNITS_TEXT_BYTES], ops[OUTPUT_COUNT_BYTES];
     for (uint32_t i = 0; i < count; i++) {
-        if (asked[i].outcome != MCOMP_OK)
+        if (!asked[i].state->has_responded)
             continue;
-        up += asked[i].status.restore_state == MCOMP_RESTORE_STATE_NONE;
-        connections += asked[i].status.connections;
-        total += node_operations(&asked[i].status);
-        partial |= asked[i].security && asked[i].security->partial;
+        up += asked[i].state->status.restore_state == MCOMP_RESTORE_STATE_NONE;
+        connections += asked[i].state->status.connections;
+        total += node_operations(&asked[i].state->status);
+        partial |= asked[i].state->security.partial;
     }
     printf("grid %s: %" PRIu64 " of %" PRIu32 " nodes up, %s", mcomp_name(grid), up, count, units_format_bytes(count * mcomp_segment_size(grid), size));
     if (!partial)
@@ -255,7 +237,7 @@ static void print_seconds(const struct asked *asked, uint32_t count)
 {
     const char *before = "served by the second process: node ";
     for (uint32_t i = 0; i < count; i++) {
-        if (!asked[i].copy.second)
+        if (!asked[i].copy->second)
             continue;
         printf("%s%" PRIu32, before, asked[i].node);
         before = ", ";
@@ -283,7 +265,7 @@ static void print_growth(const struct report *report)
     for (uint32_t i = 0; i < report->pending_count; i++)
         printf("node %" PRIu32 " has not joined: %s\n", report->pending[i].node, report->pending[i].reason);
     for (uint32_t i = 0; i < report->count; i++)
-        if (growth_format_migration(&report->asked[i].growth, report->asked[i].node, text))
+        if (growth_format_migration(&report->asked[i].state->growth, report->asked[i].node, text))
             puts(text);
 }
 
@@ -291,9 +273,9 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
 {
     const struct asked *asked = report->asked;
     const uint32_t count = report->count;
-    bool copies = asked[0].config->copies > 1, journal = asked[0].config->journal.mode != CONFIG_JOURNAL_OFF;
+    bool copies = asked[0].survey->config->copies > 1, journal = asked[0].survey->config->journal.mode != CONFIG_JOURNAL_OFF;
     for (uint32_t i = 0; i < count; i++)
-        journal |= asked[i].journal.state != MCOMP_JOURNAL_STATE_NONE;
+        journal |= asked[i].state->journal.state != MCOMP_JOURNAL_STATE_NONE;
     struct table_column shown[COLUMNS];
     memcpy(shown, columns, sizeof shown);
     const int journal_column = copies ? COLUMN_JOURNAL : COLUMN_COPIES;
@@ -303,19 +285,19 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
         struct table_cell *row = table_row(&table);
         if (!row)
             return cli_print_table(cli, &table, false);
-        bool up = asked[i].outcome == MCOMP_OK;
+        bool up = asked[i].state->has_responded;
         snprintf(row[COLUMN_NODE].text, TABLE_CELL_BYTES, "%" PRIu32, asked[i].node);
-        bool serves = up && !asked[i].growth.is_joining && asked[i].status.restore_state == MCOMP_RESTORE_STATE_NONE;
+        bool serves = up && !asked[i].state->growth.is_joining && asked[i].state->status.restore_state == MCOMP_RESTORE_STATE_NONE;
         snprintf(row[COLUMN_STATE].text, TABLE_CELL_BYTES, "%s", state_name(&asked[i]));
         row[COLUMN_STATE].colour = serves ? COLOUR_GREEN : up ? COLOUR_YELLOW : COLOUR_RED;
         snprintf(row[COLUMN_ADDRESS].text, TABLE_CELL_BYTES, "%s", address_of(&asked[i]));
         if (up)
-            fill_up(row, &asked[i].status);
+            fill_up(row, &asked[i].state->status);
         if (up && copies)
             fill_copies(&row[COLUMN_COPIES], &asked[i]);
         if (up && journal)
             fill_journal(&row[journal_column], &asked[i]);
-        if (asked[i].security && asked[i].security->partial)
+        if (asked[i].state->security.partial)
             hide_counts(row);
     }
     (void)cli_print_table(cli, &table, true);
@@ -328,7 +310,7 @@ static bool print_table(const struct cli *cli, struct mcomp *grid, const struct 
         print_seconds(asked, count);
     }
     print_people(cli, asked, count);
-    if (report->view)
+    if (report->has_health)
         puts(OUTPUT_ESCAPED(report->view->sentence));
     return true;
 }
@@ -438,22 +420,21 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct r
                                    state_name(&asked[i]));
         if (!object)
             break;
-        if (asked[i].outcome == MCOMP_OK)
-            add_status(object, &asked[i].status);
+        if (asked[i].state->has_responded)
+            add_status(object, &asked[i].state->status);
         else
-            json_object_set_new(object, "error", cli_error_json(&asked[i].error));
+            json_object_set_new(object, "error", cli_error_json(asked[i].error));
         json_object_set_new(object, "local", json_boolean(mcomp_node_is_local(grid, asked[i].node)));
         json_object_set_new(object, "unix_socket", json_boolean(mcomp_node_uses_unix(grid, asked[i].node)));
-        copies_add_json(object, &asked[i].copy);
-        journal_state_add_json(object, &asked[i].journal);
-        journal_state_add_disks_json(object, &asked[i].disks);
-        growth_add_json(object, &asked[i].growth);
-        if (report->view)
-            process_survey_add_json(&report->view->survey, asked[i].node, object);
+        copies_add_json(object, asked[i].copy);
+        journal_state_add_json(object, &asked[i].state->journal);
+        journal_state_add_disks_json(object, &asked[i].state->disks);
+        growth_add_json(object, &asked[i].state->growth);
+        process_survey_add_json(&report->view->survey, asked[i].node, object);
         if (asked[i].has_recovery)
             add_recovery(object, &asked[i].recovery);
-        if (asked[i].security)
-            connected_users_add_json(object, asked[i].security);
+        if (asked[i].state->has_responded)
+            connected_users_add_json(object, &asked[i].state->security);
         if (asked[i].snapshot)
             json_object_set(object, "snapshot", asked[i].snapshot);
         json_array_append_new(array, object);
@@ -469,19 +450,19 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct r
 static void tell_trouble(const struct cli *cli, const struct asked *asked)
 {
     char when[CLOCK_TEXT_BYTES];
-    if (asked->growth.is_joining)
-        cli_message(cli, "node %" PRIu32 " has not joined: %s", asked->node, asked->growth.join_text);
-    else if (asked->outcome == MCOMP_OK && asked->status.restore_state == MCOMP_RESTORE_STATE_LOST)
+    if (asked->state->growth.is_joining)
+        cli_message(cli, "node %" PRIu32 " has not joined: %s", asked->node, asked->state->growth.join_text);
+    else if (asked->state->has_responded && asked->state->status.restore_state == MCOMP_RESTORE_STATE_LOST)
         cli_message(cli, "node %" PRIu32 " lost its memory (found at %s) and refuses requests; %s", asked->node,
                     clock_format_utc(asked->recovery.lost_ns, when), asked->recovery.doing[0] ? asked->recovery.doing : "see 'mcomp recover'");
-    else if (asked->outcome == MCOMP_OK && asked->has_recovery && !asked->recovery.restoring)
+    else if (asked->state->has_responded && asked->has_recovery && !asked->recovery.restoring)
         cli_message(cli, "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot restore' again, with the "
-                    "same file%s", asked->node, asked->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? ", which finishes it" : "");
-    else if (asked->outcome == MCOMP_OK)
+                    "same file%s", asked->node, asked->state->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? ", which finishes it" : "");
+    else if (asked->state->has_responded)
         cli_message(cli, "node %" PRIu32 " refuses requests until the restore of a snapshot completes%s", asked->node,
-                    asked->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? "; its own part is complete" : "");
+                    asked->state->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? "; its own part is complete" : "");
     else
-        cli_message(cli, "%s", asked->error.text);
+        cli_message(cli, "%s", asked->error->text);
 }
 
 static const char *journal_trouble(const struct mcomp_journal *journal)
@@ -499,12 +480,12 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
         if (asked[i].has_recovery && asked[i].recovery.state_problem[0])
             cli_message(cli, "node %" PRIu32 " would not notice a loss of its memory after a reboot: %s", asked[i].node, asked[i].recovery.state_problem);
         if (strcmp(state_name(&asked[i]), "up") == 0) {
-            if (asked[i].copy.copies == 1)
-                cli_message(cli, "node %" PRIu32 " has only one copy of its data: %s", asked[i].node, asked[i].copy.text);
-            if (asked[i].copy.copies == 2 && asked[i].disks.text[0] && !asked[i].journal.text[0])
-                cli_message(cli, "node %" PRIu32 " has its data on one disk only: %s", asked[i].node, asked[i].disks.text);
-            if (asked[i].journal.text[0])
-                cli_message(cli, "the journal of node %" PRIu32 " %s: %s", asked[i].node, journal_trouble(&asked[i].journal), asked[i].journal.text);
+            if (asked[i].copy->copies == 1)
+                cli_message(cli, "node %" PRIu32 " has only one copy of its data: %s", asked[i].node, asked[i].copy->text);
+            if (asked[i].copy->copies == 2 && asked[i].state->disks.text[0] && !asked[i].state->journal.text[0])
+                cli_message(cli, "node %" PRIu32 " has its data on one disk only: %s", asked[i].node, asked[i].state->disks.text);
+            if (asked[i].state->journal.text[0])
+                cli_message(cli, "the journal of node %" PRIu32 " %s: %s", asked[i].node, journal_trouble(&asked[i].state->journal), asked[i].state->journal.text);
             continue;
         }
         tell_trouble(cli, &asked[i]);
@@ -516,52 +497,19 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
     return code;
 }
 
-/** Queries all processes, and warns about the council and about expiring certificates. */
-static void survey_processes(const struct cli *cli, struct report *report)
-{
-    struct findings findings = {.config = report->prototype.config};
-    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
-    for (uint32_t i = 0; i < report->count; i++)
-        outages[i] = report->asked[i].outcome == MCOMP_OK ? NULL : &report->asked[i].error;
-    report->view = grid_view_open(cli, report->prototype.grid, findings.config);
-    if (!report->view) {
-        cli_message(cli, "out of memory: the machines, the council and the certificates are not checked");
-        return;
-    }
-    if (cli->json) /* which has no verdict */
-        process_survey_run(&report->view->survey, report->count, outages, cli_timeout_ms(cli));
-    else
-        grid_view_refresh_nodes(report->view, report->count, outages, cli_timeout_ms(cli));
-    process_survey_check_council(&report->view->survey, &findings);
-    (void)process_survey_check_certificates(&report->view->survey, &findings);
-    findings_warn(&findings, cli);
-}
-
 /** Shows one node, or all if `node` is MCOMP_NO_NODE. */
-static enum cli_exit show_status(const struct cli *cli, struct mcomp *grid, const struct config *config, uint32_t node)
+static enum cli_exit show_status(const struct cli *cli, struct report *report, uint32_t node)
 {
-    struct report report = {.prototype = {.grid = grid, .node = node, .timeout_ms = cli_timeout_ms(cli), .config = config, .ask_snapshot = cli->json,
-                                          .snapshot_timeout_ns = snapshot_timeout_ns(cli)},
-                            .asked = calloc(node == MCOMP_NO_NODE ? GRID_NODES_MAX : 1, sizeof *report.asked), .count = 1};
-    if (!report.asked)
-        return cli_quit(cli, CLI_FAILED, "out of memory");
-    *report.asked = report.prototype;
-    if (node == MCOMP_NO_NODE)
-        query_whole_grid(&report);
-    else
-        query_node(report.asked);
-    report.is_whole_grid = node == MCOMP_NO_NODE || (config_listed_nodes(config) == 1 && report.asked->growth.node_count <= 1);
-    enum cli_exit code = judge(cli, report.asked, report.count);
-    if (node == MCOMP_NO_NODE)
-        survey_processes(cli, &report);
-    bool printed = cli->json ? print_json(cli, grid, &report) : print_table(cli, grid, &report);
-    for (uint32_t i = 0; i < report.count; i++) {
-        json_decref(report.asked[i].snapshot);
-        free(report.asked[i].security);
-    }
-    free(report.asked);
-    free(report.pending);
-    grid_view_close(report.view);
+    const struct process_survey *survey = &report->view->survey;
+    struct findings findings = {.config = survey->config};
+    query_grid(cli, report, node);
+    enum cli_exit code = judge(cli, report->asked, report->count);
+    process_survey_check_council(survey, &findings); /* With --node, the survey has no nodes for these checks. */
+    (void)process_survey_check_certificates(survey, &findings);
+    findings_warn(&findings, cli);
+    bool printed = cli->json ? print_json(cli, survey->grid, report) : print_table(cli, survey->grid, report);
+    for (uint32_t i = 0; i < report->count; i++)
+        json_decref(report->asked[i].snapshot);
     return code == CLI_DONE && !printed ? CLI_FAILED : code;
 }
 
@@ -577,8 +525,12 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     /* "self" stands for all nodes of a local grid, so that the health check of the container image also works for `mcomp dev`. */
     bool is_single = settings->node && !(cli->is_default_grid && strcmp(settings->node, "self") == 0);
     enum cli_exit code = is_single ? grid_nodes_pick(cli, grid, &config, settings->node, &node) : CLI_DONE;
+    struct report report = {.asked = calloc(GRID_NODES_MAX, sizeof *report.asked), .view = grid_view_open(cli, grid, &config)};
     if (code == CLI_DONE)
-        code = show_status(cli, grid, &config, node);
+        code = report.asked && report.view ? show_status(cli, &report, node) : cli_quit(cli, CLI_FAILED, "out of memory");
+    free(report.asked);
+    free(report.pending);
+    grid_view_close(report.view);
     config_free(&config);
     return code;
 }

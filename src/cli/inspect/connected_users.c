@@ -62,8 +62,8 @@ void connected_users_print(const struct cli *cli, const struct connected_users *
     size_t total = 0, count = 0;
     uint32_t exposed = 0;
     for (uint32_t i = 0; i < users->count; i++) {
-        total += users->nodes[i] ? users->nodes[i]->user_count : 0;
-        exposed += users->nodes[i] && users->nodes[i]->exposed;
+        total += users->nodes[i]->user_count;
+        exposed += users->nodes[i]->exposed != 0;
     }
     if (exposed)
         printf("no TLS: anyone who can connect to %s may read and change everything (mcomp cert --help)\n",
@@ -73,7 +73,7 @@ void connected_users_print(const struct cli *cli, const struct connected_users *
         return;
     for (uint32_t i = 0; i < users->count; i++) {
         const struct mcomp_security *node = users->nodes[i];
-        for (uint32_t k = 0; node && k < node->user_count; k++) {
+        for (uint32_t k = 0; k < node->user_count; k++) {
             const struct mcomp_user *user = &node->users[k];
             hosts[count++] = (struct user_host){user->name, user->address, client_host_bytes(user->address), 1};
         }

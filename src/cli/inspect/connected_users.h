@@ -8,7 +8,7 @@
 #include "cli/cli.h"
 #include "mcomp_look.h"
 
-/** The nodes' security reports. An element is NULL if its node did not respond. */
+/** The nodes' security reports. An element is zero if its node did not respond. */
 struct connected_users {
     const struct mcomp_security *const *nodes; /* Borrowed. */
     uint32_t count;

@@ -96,11 +96,11 @@ void findings_add(struct findings *findings, uint32_t node, enum grade grade, co
     char shown[FINDING_BYTES];
     (void)snprintf(shown, sizeof shown, "%s", text);
     name_show_in_message(shown, sizeof shown);
-    text = shown;
-    finding->summary_bytes = (int)strcspn(text, REMEDY);
-    const char *marker = text + finding->summary_bytes;
-    (void)snprintf(finding->text, sizeof finding->text, "%.*s%s", finding->summary_bytes, text,
-                   *marker ? marker + 1 : "");
+    finding->summary_bytes = (int)strcspn(shown, REMEDY);
+    char *out = finding->text;
+    for (const char *in = shown; *in; in++)
+        if (*in != REMEDY[0])
+            *out++ = *in;
     if (node != MCOMP_NO_NODE)
         set_pattern(finding, &findings->config->node[node]);
 }
@@ -126,13 +126,8 @@ void findings_add_effect(struct findings *findings, unsigned kinds, uint32_t nod
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     findings_add(findings, node, grade, check, text);
-    if (!cause || !cause->check || findings->out_of_memory)
-        return;
-    struct finding *finding = &findings->items[findings->count - 1];
-    const char *remedy = strstr(finding->text, ": make a new one"); /* in the error of a TLS handshake */
-    finding->cause = cause;
-    if (remedy && remedy - finding->text < finding->summary_bytes)
-        finding->summary_bytes = (int)(remedy - finding->text);
+    if (cause && cause->check && !findings->out_of_memory)
+        findings->items[findings->count - 1].cause = cause;
 }
 
 static bool are_similar(const struct finding *a, const struct finding *b)

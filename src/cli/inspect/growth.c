@@ -9,14 +9,13 @@
 #include "base/parallel.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "cli/admin/processes.h"
 #include "cli/output/output.h"
-#include "cli/reasons.h"
 #include "client/call.h"
 #include "core/regions/format.h"
 
 #define PENDING_WAIT_MS 1000u
 #define JOINING_NOW "it is joining now"
-#define JOIN_PREAMBLE " has not joined yet: " /* in a server's join_text, between the node and the reason */
 
 /* ---- reports ---- */
 
@@ -36,22 +35,21 @@ static void copy_migration(struct node_growth *growth, const Mcomp__V1__Migratio
     growth->failed = migration->failed;
     text_show(growth->region, sizeof growth->region, migration->region, strlen(migration->region));
     text_show(growth->problem, sizeof growth->problem, migration->problem, strlen(migration->problem));
-    growth->reason = reason_resolve(migration->reason, migration->problem);
+    growth->reason = (enum reason)migration->reason;
+}
+
+void growth_decode(struct node_growth *growth, const Mcomp__V1__StatusResult *status)
+{
+    const char *reason = status->joining && !status->join_text[0] ? JOINING_NOW : status->join_text;
+    *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
+    text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
+    if (status->migration)
+        copy_migration(growth, status->migration);
 }
 
 static bool handle_status(const struct query *query, const Mcomp__V1__Response *response)
 {
-    struct node_growth *growth = query->arg;
-    const Mcomp__V1__StatusResult *status = response->node_status;
-    const char *preamble = strstr(status->join_text, JOIN_PREAMBLE),
-               *reason = preamble ? preamble + strlen(JOIN_PREAMBLE) : status->join_text;
-    if (status->joining && !reason[0])
-        reason = JOINING_NOW;
-    *growth = (struct node_growth){.node_count = status->node_count, .is_joining = status->joining};
-    text_show(growth->join_text, sizeof growth->join_text, reason, strlen(reason));
-    growth->runner = runner_parse(status->runner);
-    if (status->migration)
-        copy_migration(growth, status->migration);
+    growth_decode(query->arg, response->node_status);
     return true;
 }
 
@@ -139,12 +137,20 @@ static void *query_pending(void *arg)
     return NULL;
 }
 
-struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count,
-                                         const char *join_text, enum runner runner, uint32_t timeout_ms,
-                                         uint32_t *found)
+const char *growth_get_join_text(const struct process_survey *survey)
+{
+    const char *text = "";
+    for (uint32_t i = 0; i < survey->nodes && !text[0]; i++)
+        text = process_survey_get_serving(survey, i)->growth.join_text;
+    return text;
+}
+
+struct pending_node *growth_find_pending(const struct process_survey *survey, uint32_t timeout_ms, uint32_t *found)
 {
     struct pending_query queries[GRID_NODES_MAX];
-    uint32_t listed = config_listed_nodes(config) - count;
+    const struct config *config = survey->config;
+    const char *join_text = growth_get_join_text(survey);
+    const uint32_t count = survey->nodes, listed = config_listed_nodes(config) - count;
     *found = listed ? listed : join_text[0] != 0;
     struct pending_node *pending = *found ? calloc(*found, sizeof *pending) : NULL;
     if (!pending) {
@@ -156,8 +162,8 @@ struct pending_node *growth_find_pending(struct mcomp *grid, const struct config
     for (uint32_t i = 0; i < listed; i++) {
         pending[i].node = count + i;
         pending[i].address = config->node[count + i].address.text;
-        queries[i] = (struct pending_query){grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS,
-                                            &pending[i], config->node[count + i].address.host, runner};
+        queries[i] = (struct pending_query){survey->grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS,
+                                            &pending[i], config->node[count + i].address.host, survey->runner};
     }
     if (listed)
         run_parallel(query_pending, queries, sizeof *queries, listed);

@@ -5,13 +5,15 @@
 
 #include <jansson.h>
 
-#include "cli/machine/runner.h"
 #include "config/config.h"
+#include "mcomp.pb-c.h"
 #include "mcomp_region.h"
 
 #define GROWTH_TEXT_BYTES 512u
 
-/** One server's report. All texts are safe to print. Zero if the server did not respond, or is too old to report it. */
+struct process_survey;
+
+/** One server's report. All texts are safe to print. Zero if the server did not respond. */
 struct node_growth {
     uint32_t node_count;
     bool is_joining;                   /* the server belongs to an added node that has not joined */
@@ -23,11 +25,12 @@ struct node_growth {
     uint32_t target_node;
     uint64_t copied_bytes, total_bytes;
     bool is_split;
-    enum runner runner;
     uint64_t completed, failed;      /* migrations since the server started */
     char problem[GROWTH_TEXT_BYTES]; /* why the last part that needed space got none, or empty */
     enum reason reason;              /* the code for `problem` */
 };
+
+void growth_decode(struct node_growth *growth, const Mcomp__V1__StatusResult *status);
 
 /** Asks a node for its report. Leaves *growth zero if that fails. */
 void growth_query(struct mcomp *grid, uint32_t node, struct node_growth *growth, uint32_t timeout_ms);
@@ -46,11 +49,11 @@ struct pending_node {
     char reason[GROWTH_TEXT_BYTES];
 };
 
-/** Finds the nodes from `count` on that the configuration lists, or that try to join. `join_text` is the first nonempty
- *  one of the joined nodes, or "". Waits briefly for each node's server, which may not run yet. Returns an array of
- *  *found elements that the caller frees, or NULL. */
-struct pending_node *growth_find_pending(struct mcomp *grid, const struct config *config, uint32_t count,
-                                         const char *join_text, enum runner runner, uint32_t timeout_ms,
-                                         uint32_t *found);
+/** Returns why the next added node has not joined, as the first of the joined nodes reports it, or "". */
+const char *growth_get_join_text(const struct process_survey *survey);
+
+/** Finds the nodes beyond the survey that the configuration lists, or that try to join. Waits briefly for each node's
+ *  server, which may not run yet. Returns an array of *found elements that the caller frees, or NULL. */
+struct pending_node *growth_find_pending(const struct process_survey *survey, uint32_t timeout_ms, uint32_t *found);
 
 #endif

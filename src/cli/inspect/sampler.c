@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/parallel.h"
+#include "cli/admin/processes.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/node_stats.h"
 
@@ -106,18 +107,16 @@ static void ask_leader(struct sampler *sampler)
 static void ask(struct asked *asked)
 {
     struct node_sample *sample = asked->sample;
-    struct mcomp_node_status now;
-    enum mcomp_status status = mcomp_node_status(asked->sampler->grid, sample->node, &now, asked->sampler->timeout_ms, &sample->error);
+    struct process_state now;
+    enum mcomp_status status = process_query(asked->sampler->grid, sample->node, &now, asked->sampler->timeout_ms);
+    sample->error = now.error;
     sample->operations = sample->bytes_in = sample->bytes_out = sample->transactions = sample->errors = 0;
     sample->latency = (struct mcomp_latency){0};
-    struct mcomp_error ignored;
-    if (status != MCOMP_OK || asked->sampler->config->copies < 2 ||
-        mcomp_node_copy(asked->sampler->grid, sample->node, &sample->copy, asked->sampler->timeout_ms, &ignored) != MCOMP_OK)
-        sample->copy = (struct mcomp_copy_state){0};
+    sample->copy = asked->sampler->config->copies > 1 ? now.copy : (struct mcomp_copy_state){0};
     if (status == MCOMP_OK) {
-        take_rates(asked, &now);
-        sample->status = now;
-        sample->state = now.restore_state == MCOMP_RESTORE_STATE_NONE ? NODE_UP : NODE_RESTORING;
+        take_rates(asked, &now.status);
+        sample->status = now.status;
+        sample->state = now.status.restore_state == MCOMP_RESTORE_STATE_NONE ? NODE_UP : NODE_RESTORING;
     } else {
         sample->state = status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED ? NODE_AWAY : NODE_FAILED;
     }

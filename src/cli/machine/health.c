@@ -74,7 +74,7 @@ static bool is_state_unknown(const struct grid_view *view, uint32_t process)
 {
     const struct process_state *partner = get_process(view, process ^ 1);
     const bool follows =
-        (partner->has_backup || partner->role == MCOMP_COPY_ROLE_FILLING) && !partner->council_problem[0];
+        (process_has_backup(partner) || partner->copy.role == MCOMP_COPY_ROLE_FILLING) && !partner->council_problem[0];
     return view->is_elsewhere[process] && (!partner->has_responded || partner->is_serving || follows);
 }
 
@@ -94,13 +94,13 @@ static uint32_t find_primary(const struct grid_view *view, uint32_t node)
 static bool is_available(const struct grid_view *view, uint32_t node)
 {
     const struct process_state *primary = get_process(view, find_primary(view, node));
-    return primary->has_responded && primary->is_serving && primary->restore_state == MCOMP_RESTORE_STATE_NONE;
+    return primary->has_responded && primary->is_serving && primary->status.restore_state == MCOMP_RESTORE_STATE_NONE;
 }
 
 static bool has_two_copies(const struct grid_view *view, uint32_t node)
 {
     uint32_t primary = find_primary(view, node);
-    return is_available(view, node) && get_process(view, primary)->has_backup &&
+    return is_available(view, node) && process_has_backup(get_process(view, primary)) &&
            get_process(view, primary ^ 1)->has_responded;
 }
 
@@ -118,16 +118,16 @@ static void summarize_machines(struct grid_view *view)
         machine->silent += is_silent(view, i);
         if (!process->has_responded)
             continue;
-        view->is_redacted |= process->is_redacted;
+        view->is_redacted |= process->security.partial;
         machine->responding++;
         machine->serves.has[i / 2] |= process->is_serving && is_available(view, i / 2);
-        const struct process_state *partner = get_process(view, i ^ 1); /* may have dropped a backup that is cut off */
         machine->copies.has[i / 2] |=
-            process->role == MCOMP_COPY_ROLE_BACKUP && (!partner->is_serving || partner->has_backup);
+            process->copy.role == MCOMP_COPY_ROLE_BACKUP && !process_is_dropped(process, get_process(view, i ^ 1));
         if (process->disk_bytes && (!machine->disk || process->disk_free_bytes < machine->disk->disk_free_bytes))
             machine->disk = process;
-        if (!machine->version || strverscmp(process->version, machine->version) < 0)
-            machine->version = process->version;
+        const char *slash = strchr(process->status.server, '/'), *version = slash ? slash + 1 : process->status.server;
+        if (!machine->version || strverscmp(version, machine->version) < 0)
+            machine->version = version;
     }
 }
 
@@ -189,7 +189,7 @@ static void check_certificates(struct grid_view *view)
     struct err hosts = {0};
     char nodes[NODE_SET_TEXT_BYTES], when[CLOCK_TEXT_BYTES];
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
-        const uint64_t end_s = get_process(view, i)->certificate_end_s, ca_end_s = get_process(view, i)->ca_end_s;
+        const uint64_t end_s = get_process(view, i)->security.certificate_end_s, ca_end_s = get_process(view, i)->ca_end_s;
         const enum reason reason = get_error_reason(view, i);
         first_end_s = end_s && end_s < first_end_s ? end_s : first_end_s;
         first_end_s = ca_end_s && ca_end_s < first_end_s ? ca_end_s : first_end_s;
@@ -261,7 +261,7 @@ static void check_machines(struct grid_view *view)
     }
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
         if (get_machine(view, i) != NO_MACHINE)
-            is_in_contact[get_machine(view, i)] |= get_process(view, i ^ 1)->has_backup;
+            is_in_contact[get_machine(view, i)] |= process_has_backup(get_process(view, i ^ 1));
     for (uint32_t i = 0; i < view->machines.count; i++)
         if (machine_is_down(&view->machine[i]))
             add_cause(view, CAUSE_MACHINE_DOWN, i, REMEDY_AT(view, REMEDY_START_MACHINE, i), "machine %s is down%s",
@@ -273,8 +273,8 @@ static enum reason get_refusal(const struct grid_view *view, uint32_t index)
 {
     const struct process_state *process = get_process(view, index), *partner = get_process(view, index ^ 1);
     if (process->has_responded)
-        return process->role == MCOMP_COPY_ROLE_PRIMARY ? REASON_NONE : process->role_reason;
-    return partner->role == MCOMP_COPY_ROLE_PRIMARY ? partner->role_reason : REASON_NONE;
+        return process->copy.role == MCOMP_COPY_ROLE_PRIMARY ? REASON_NONE : process->role_reason;
+    return partner->copy.role == MCOMP_COPY_ROLE_PRIMARY ? partner->role_reason : REASON_NONE;
 }
 
 static void check_disk(struct grid_view *view, uint32_t index)
@@ -302,7 +302,7 @@ static void check_disk(struct grid_view *view, uint32_t index)
     else if (process->disk_problem[0])
         add_cause(view, CAUSE_DISK_FAILED, machine, repair, "machine %s cannot write to its disk (%s)", host,
                   process->disk_problem);
-    else if (process->journal_error[0])
+    else if (process->journal.state == MCOMP_JOURNAL_STATE_FAILS)
         add_cause(view, CAUSE_DISK_FAILED, machine, repair, "machine %s cannot write to its disk", host);
     else if (process->slow_sync_ns)
         add_cause(view, CAUSE_DISK_SLOW, machine, REMEDY_AT(view, REMEDY_FASTER_DISK, machine),
@@ -488,10 +488,10 @@ static void check_nodes(struct grid_view *view)
     for (uint32_t node = 0; node < view->survey.nodes; node++) {
         const uint32_t index = find_primary(view, node), machine = get_machine(view, index);
         const struct process_state *primary = get_process(view, index);
-        if (primary->restore_state == MCOMP_RESTORE_STATE_LOST)
+        if (primary->status.restore_state == MCOMP_RESTORE_STATE_LOST)
             add_cause(view, CAUSE_NODE_UNAVAILABLE, machine, "run 'mcomp recover'",
                       "node %" PRIu32 " has lost its memory", node);
-        else if (primary->restore_state != MCOMP_RESTORE_STATE_NONE)
+        else if (primary->status.restore_state != MCOMP_RESTORE_STATE_NONE)
             add_cause(view, CAUSE_NODE_UNAVAILABLE, NO_MACHINE, SEE_DOCTOR,
                       "the restore of a snapshot has not finished");
         else if (causes_find(&view->causes, CAUSED_BY_OUTAGE, node))
@@ -524,7 +524,7 @@ static void check_memory(struct grid_view *view)
         fits_structure |= view->free_bytes[node] >= DICT_SMALLEST_BYTES;
         has_empty_node |= node >= view->config->nodes && view->free_bytes[node] == view->config->segment_size;
         total_bytes += view->config->segment_size;
-        has_refused |= get_process(view, find_primary(view, node))->has_refused_growth;
+        has_refused |= get_process(view, find_primary(view, node))->growth.reason == REASON_GRID_FULL;
     }
     /* A server keeps its refusal until the next attempt, although memory may have been added or freed since. */
     has_refused &= !uses_added_nodes || (!has_empty_node && free_bytes < total_bytes / 2);

@@ -11,7 +11,6 @@
 #include "cli/machine/health.h"
 #include "cli/machine/preflight.h"
 #include "cli/output/output.h"
-#include "cli/reasons.h"
 #include "client/call.h"
 #include "client/handle.h"
 #include "config/addresses.h"
@@ -55,7 +54,7 @@ static void compare_addresses(struct grid_view *view)
     for (uint32_t i = 0; i < 2 * nodes; i++) {
         const struct process_state *process = &view->survey.state[i / 2][i % 2];
         view->has_other_addresses[i] =
-            is_in_use && process->node_count == nodes && process->addresses_hash && process->addresses_hash != hash;
+            is_in_use && process->growth.node_count == nodes && process->addresses_hash && process->addresses_hash != hash;
     }
 }
 
@@ -124,10 +123,9 @@ static void query_layout(struct grid_view *view, uint32_t timeout_ms)
         machines_from_config(&view->machines, view->config);
     for (uint32_t i = 0; i < view->survey.nodes; i++) {
         uint32_t node = (view->config->nodes - 1 + i) % view->survey.nodes;
-        const struct process_state *pair = view->survey.state[node];
         Mcomp__V1__Diagnose request = MCOMP__V1__DIAGNOSE__INIT;
         struct mcomp_error ignored;
-        if (view->survey.outage[node].status != MCOMP_OK || pair[0].is_redacted || pair[1].is_redacted)
+        if (view->survey.outage[node].status != MCOMP_OK || process_survey_get_serving(&view->survey, node)->security.partial)
             continue;
         request.layout = true;
         (void)!call_node(view->grid, WIRE_OP_DIAGNOSE, node, &request, handle_layout, view, timeout_ms, &ignored);
@@ -158,7 +156,7 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
             node = response->round_status->leader;
         } else {
             snprintf(view->snapshot_error, sizeof view->snapshot_error, "%s", response->round_status->last_error);
-            view->snapshot_reason = reason_resolve(response->round_status->last_error_reason, view->snapshot_error);
+            view->snapshot_reason = (enum reason)response->round_status->last_error_reason;
             view->snapshot_leader = node;
             node = MCOMP_NO_NODE;
         }
@@ -171,18 +169,16 @@ static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
 static void survey_added_nodes(struct grid_view *view, uint32_t timeout_ms)
 {
     struct process_survey *survey = &view->survey;
-    const struct mcomp_error *outages[GRID_NODES_MAX] = {NULL};
     uint32_t nodes = survey->nodes;
     for (uint32_t i = 0; i < 2 * survey->nodes; i++) {
-        const uint32_t joined = survey->state[i / 2][i % 2].node_count;
+        const uint32_t joined = survey->state[i / 2][i % 2].growth.node_count;
         if (survey->outage[i / 2].status == MCOMP_OK)
             return;
-        outages[i / 2] = &survey->outage[i / 2];
         if (joined > nodes && joined <= config_listed_nodes(view->config))
             nodes = joined;
     }
     if (nodes > survey->nodes)
-        process_survey_run(survey, nodes, outages, timeout_ms < OUTAGE_TIMEOUT_MS ? timeout_ms : OUTAGE_TIMEOUT_MS);
+        process_survey_repeat(survey, nodes, timeout_ms < OUTAGE_TIMEOUT_MS ? timeout_ms : OUTAGE_TIMEOUT_MS);
 }
 
 static bool has_failed_probe(const struct grid_view *view)
@@ -196,18 +192,16 @@ static bool has_failed_probe(const struct grid_view *view)
 /** Queries the processes again, because a failed probe may predate a repair, or the start of the peer. */
 static void confirm_probes(struct grid_view *view, uint32_t timeout_ms)
 {
-    const struct mcomp_error *outages[GRID_NODES_MAX];
-    for (uint32_t i = 0; i < view->survey.nodes; i++)
-        outages[i] = view->survey.outage[i].status == MCOMP_OK ? NULL : &view->survey.outage[i];
     (void)poll(NULL, 0, (int)(timeout_ms < CONFIRM_MS ? timeout_ms : CONFIRM_MS));
-    process_survey_run(&view->survey, view->survey.nodes, outages, timeout_ms);
+    process_survey_repeat(&view->survey, view->survey.nodes, timeout_ms);
     health_assess(view);
 }
 
-static void complete(struct grid_view *view, uint32_t timeout_ms)
+void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms)
 {
     const bool is_confirmed =
         causes_find(&view->causes, CAUSED_BY_DISK | CAUSED_BY_NETWORK | CAUSED_BY_FILE, MCOMP_NO_NODE) != NULL;
+    process_survey_run(&view->survey, timeout_ms);
     survey_added_nodes(view, timeout_ms);
     compare_addresses(view);
     query_layout(view, timeout_ms < LAYOUT_TIMEOUT_MS ? timeout_ms : LAYOUT_TIMEOUT_MS);
@@ -215,27 +209,6 @@ static void complete(struct grid_view *view, uint32_t timeout_ms)
     health_assess(view);
     if (!is_confirmed && has_failed_probe(view))
         confirm_probes(view, timeout_ms);
-}
-
-void grid_view_refresh_nodes(struct grid_view *view, uint32_t nodes, const struct mcomp_error *const *outages,
-                             uint32_t timeout_ms)
-{
-    process_survey_run(&view->survey, nodes, outages, timeout_ms);
-    complete(view, timeout_ms);
-}
-
-void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms)
-{
-    struct process_survey *survey = &view->survey;
-    bool has_grown = false;
-    process_survey_run(survey, config_node_count(view->config), NULL, timeout_ms);
-    for (uint32_t i = 0; i < 2 * survey->nodes; i++)
-        has_grown |= survey->state[i / 2][i % 2].node_count > survey->nodes;
-    if (has_grown && mcomp_refresh_nodes(view->grid, timeout_ms, NULL) == MCOMP_OK) {
-        config_copy_added_nodes(view->config, &view->grid->config);
-        process_survey_run(survey, config_node_count(view->config), NULL, timeout_ms);
-    }
-    complete(view, timeout_ms);
 }
 
 /* ---- output ---- */

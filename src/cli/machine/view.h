@@ -21,11 +21,6 @@ void grid_view_close(struct grid_view *view);
  *  takes up to three times `timeout_ms`. */
 void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms);
 
-/** Like grid_view_refresh(), for a caller that has just queried the `nodes` joined nodes. `outages` has the error of
- *  each one that has not responded, and otherwise NULL, which saves waiting for it again. */
-void grid_view_refresh_nodes(struct grid_view *view, uint32_t nodes, const struct mcomp_error *const *outages,
-                             uint32_t timeout_ms);
-
 /** Returns the result of the last refresh, or NULL if out of memory. What is unknown is null.
  *
  *  {"health": {"state": "healthy" | "warning" | "degraded" | "down" | "unknown",

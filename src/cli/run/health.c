@@ -128,38 +128,34 @@ enum copy_demand {
     DEMAND_PRIMARY  /* both are in sync, and it is the primary */
 };
 
+/** Also fills *state. */
 static enum mcomp_status check_server(struct mcomp *grid, const struct config *config, uint32_t node,
-                                      enum copy_demand demand, uint32_t timeout_ms, struct err *err)
+                                      enum copy_demand demand, struct process_state *state, uint32_t timeout_ms,
+                                      struct err *err)
 {
-    struct mcomp_error error = {0};
-    struct mcomp_copy_state copy = {.copies = 1};
-    struct mcomp_journal journal = {.state = MCOMP_JOURNAL_STATE_WHOLE};
-    struct mcomp_node_status status;
-    enum mcomp_status code = mcomp_node_status(grid, node, &status, timeout_ms, &error);
-    if (code == MCOMP_OK && config->copies > 1)
-        code = mcomp_node_copy(grid, node, &copy, timeout_ms, &error);
-    if (code == MCOMP_OK && config->journal.mode != CONFIG_JOURNAL_OFF)
-        code = mcomp_node_journal(grid, node, &journal, timeout_ms, &error);
-    if (code != MCOMP_OK)
-        return err_set(err, code, "%s", error.text);
-    if (status.restore_state != MCOMP_RESTORE_STATE_NONE)
+    const struct mcomp_copy_state *copy = &state->copy;
+    if (process_query(grid, node, state, timeout_ms) != MCOMP_OK)
+        return err_set(err, state->error.status, "%s", state->error.text);
+    if (state->status.restore_state != MCOMP_RESTORE_STATE_NONE)
         return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " waits for its data to be restored: see 'mcomp doctor'",
                        node);
-    if (demand == DEMAND_PRIMARY && copy.role == MCOMP_COPY_ROLE_BACKUP)
+    if (demand == DEMAND_PRIMARY && copy->role == MCOMP_COPY_ROLE_BACKUP)
         return err_set(err, MCOMP_UNAVAILABLE,
                        "node %" PRIu32 " has two copies, and is about to fail back: wait for that", node);
-    bool may_be_alone = demand == DEMAND_CURRENT && copy.role == MCOMP_COPY_ROLE_PRIMARY;
-    if (!may_be_alone && copy.role != MCOMP_COPY_ROLE_BACKUP && copy.copies < config->copies)
-        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy.text);
-    if (journal.state != MCOMP_JOURNAL_STATE_WHOLE)
-        return err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " is incomplete: %s", node, journal.text);
+    bool may_be_alone = config->copies < 2 || (demand == DEMAND_CURRENT && copy->role == MCOMP_COPY_ROLE_PRIMARY);
+    if (!may_be_alone && copy->role != MCOMP_COPY_ROLE_BACKUP && !process_has_backup(state))
+        return err_set(err, MCOMP_UNAVAILABLE, "node %" PRIu32 " has one copy: %s", node, copy->text);
+    if (config->journal.mode != CONFIG_JOURNAL_OFF && state->journal.state != MCOMP_JOURNAL_STATE_WHOLE)
+        return err_set(err, MCOMP_UNAVAILABLE, "the journal of node %" PRIu32 " is incomplete: %s", node,
+                       state->journal.text);
     return MCOMP_OK;
 }
 
 enum mcomp_status health_check_server(struct mcomp *grid, const struct config *config, uint32_t node,
                                       uint32_t timeout_ms, struct err *err)
 {
-    return check_server(grid, config, node, DEMAND_PAIRED, timeout_ms, err);
+    struct process_state state;
+    return check_server(grid, config, node, DEMAND_PAIRED, &state, timeout_ms, err);
 }
 
 /** Makes the next handle use a node's certificate, if the grid has TLS. */
@@ -196,9 +192,10 @@ static enum mcomp_status check_daemon(const struct config *config, struct daemon
     /* The failback shows that DNS caches have this machine's address, so that it can take over from the next one. */
     bool needs_failback = !daemon.is_second && address && resolver_may_move(address);
     enum copy_demand demand = needs_failback ? DEMAND_PRIMARY : DEMAND_PAIRED;
-    code = check_server(grid, config, daemon.node, was_settled ? DEMAND_CURRENT : demand, timeout_ms, err);
+    struct process_state process;
+    code = check_server(grid, config, daemon.node, was_settled ? DEMAND_CURRENT : demand, &process, timeout_ms, err);
     if (code == MCOMP_OK && config->copies > 1 && !daemon.is_second)
-        code = process_check_vote(grid, daemon.node, timeout_ms, err);
+        code = process_check_vote(&process, daemon.node, err);
     mcomp_close(grid);
     return code;
 }

@@ -52,7 +52,7 @@ struct checker {
     structure_report_fn *report;
     void *arg;
     struct capacity capacity;
-    const struct node_growth *nodes;
+    const struct process_survey *survey;
     struct shortage *shortage;   /* Owned. By the directory index of a structure's first region. */
     struct footprint *footprint; /* Owned. Indexed like `shortage`. */
     bool sees_all_regions;       /* Otherwise gaps in the directory may belong to hidden regions. */
@@ -106,7 +106,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
-    const struct node_growth *node = &checker->nodes[entry->info.address / directory->segment_bytes];
+    const struct node_growth *node = &process_survey_get_serving(checker->survey, (uint32_t)(entry->info.address / directory->segment_bytes))->growth;
     bool has_refused = node->problem[0] != 0, is_named = reason_names_region(node->problem, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
@@ -335,14 +335,29 @@ static void report_healthy(struct checker *checker)
     }
 }
 
-void structure_check(struct mcomp *grid, enum config_migration mode, const struct node_growth *nodes,
-                     bool sees_all_regions, uint32_t timeout_ms, structure_report_fn *report_finding, void *arg)
+/** Returns the setting `migration` that all nodes allow. Sets *has_any_refused if one has found no space. */
+static enum config_migration summarize_growth(const struct process_survey *survey, bool *has_any_refused)
 {
+    enum config_migration mode = CONFIG_MIGRATION_FULL;
+    for (uint32_t i = 0; i < survey->nodes; i++) {
+        const struct node_growth *growth = &process_survey_get_serving(survey, i)->growth;
+        mode = growth->mode < mode ? growth->mode : mode;
+        *has_any_refused |= growth->problem[0] != 0;
+    }
+    return mode;
+}
+
+void structure_check(const struct process_survey *survey, bool sees_all_regions, uint32_t timeout_ms,
+                     structure_report_fn *report_finding, void *arg)
+{
+    struct mcomp *grid = survey->grid;
+    bool has_any_refused = false;
+    const enum config_migration mode = summarize_growth(survey, &has_any_refused);
     struct checker checker = {.grid = grid,
                               .timeout_ms = timeout_ms,
                               .report = report_finding,
                               .arg = arg,
-                              .nodes = nodes,
+                              .survey = survey,
                               .sees_all_regions = sees_all_regions};
     struct region_directory directory;
     struct mcomp_error error;
@@ -382,9 +397,6 @@ void structure_check(struct mcomp *grid, enum config_migration mode, const struc
         report(&checker, STRUCTURE_GRADE_HINT, STRUCTURE_DICTIONARY,
                "not all were checked, nor queues and logs: %s; try a longer --timeout", error.text);
     report_shortages(&checker, &directory);
-    bool has_any_refused = false;
-    for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
-        has_any_refused |= nodes[node].problem[0] != 0;
     if (!is_unreachable && sees_all_regions && checker.has_growing_structures)
         capacity_check(&checker.capacity, has_any_refused, report_finding, arg);
     if (!is_unreachable && sees_all_regions && mode != CONFIG_MIGRATION_OFF)

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
-#include "cli/inspect/growth.h"
+#include "cli/admin/processes.h"
 #include "config/config.h"
 #include "mcomp.h"
 
@@ -18,10 +18,8 @@ enum structure_grade { STRUCTURE_GRADE_OK, STRUCTURE_GRADE_HINT, STRUCTURE_GRADE
 typedef void structure_report_fn(void *arg, enum structure_grade grade, const char *check, const char *text);
 
 /** Reports each problem, and one summary line for each kind of structure that has no problems. Reports nothing if there
- *  are no structures or the grid is unreachable. `mode` is the servers' setting. `nodes` has GRID_NODES_MAX
- *  elements. Free memory is checked
- *  only if the user `sees_all_regions`. */
-void structure_check(struct mcomp *grid, enum config_migration mode, const struct node_growth *nodes,
-                     bool sees_all_regions, uint32_t timeout_ms, structure_report_fn *report, void *arg);
+ *  are no structures or the grid is unreachable. Free memory is checked only if the user `sees_all_regions`. */
+void structure_check(const struct process_survey *survey, bool sees_all_regions, uint32_t timeout_ms,
+                     structure_report_fn *report, void *arg);
 
 #endif

@@ -25,7 +25,7 @@ static int set_up(void **state UNUSED)
     for (uint32_t i = 0; i < 2 * NODES; i++)
         processes[i / 2][i % 2] = (struct process_state){.has_responded = true,
                                                          .is_serving = i % 2 == 0,
-                                                         .has_backup = true,
+                                                         .copy = {.role = i % 2 ? MCOMP_COPY_ROLE_BACKUP : MCOMP_COPY_ROLE_PRIMARY, .copies = 2},
                                                          .council_members = NODES,
                                                          .has_probes = true};
     return 0;
@@ -51,8 +51,7 @@ static void placement_decides_whether_a_machine_can_be_lost(void **state UNUSED)
 
 static void a_machine_is_down_once_all_its_servers_are(void **state UNUSED)
 {
-    processes[0][0].has_backup = false;
-    processes[0][1].role = MCOMP_COPY_ROLE_BACKUP;
+    processes[0][0].copy.copies = 1;
     expect(HEALTH_DEGRADED, "only one copy of node 0");
     assert_false(view.machine[1].copies.has[0]);
     processes[0][1] = (struct process_state){.error.status = MCOMP_UNAVAILABLE};
@@ -78,7 +77,7 @@ static void a_disk_is_full_by_its_space_or_by_an_error(void **state UNUSED)
 static void certificates_expire_on_open_connections(void **state UNUSED)
 {
     for (uint32_t node = 0; node < NODES; node++)
-        processes[node][0].certificate_end_s = 1;
+        processes[node][0].security.certificate_end_s = 1;
     expect(HEALTH_DEGRADED, "the certificate of nodes 0-2 has expired; it cannot");
     assert_non_null(strstr(view.causes.item[0].remedy, "certificates to a, b, c,"));
 }
@@ -91,7 +90,7 @@ static void other_addresses_are_no_dead_machine(void **state UNUSED)
     view.is_elsewhere[1] = view.is_elsewhere[2] = true;
     expect(HEALTH_DOWN, "needs attention: this client has other addresses");
     assert_false(machine_is_down(&view.machine[1]));
-    processes[1][1].has_backup = false;
+    processes[1][1].copy.copies = 1;
     expect(HEALTH_DOWN, "is partly down: the server of node 1 on machine b does not respond");
     expect(HEALTH_DOWN, "the data of node 1 is unavailable");
 }
@@ -155,7 +154,7 @@ static void rights_that_keep_differing_are_named(void **state UNUSED)
     processes[2][1] = *of_a;
     processes[2][1].is_serving = false;
     expect(HEALTH_DEGRADED, "machine b has fewer revocations than a, and 1 more problem");
-    of_a->file_access_hash = processes[2][1].file_access_hash = 0; /* version 0.7 */
+    of_a->file_access_hash = processes[2][1].file_access_hash = 0; /* unknown */
     expect(HEALTH_HEALTHY, "it can lose any one machine");
 }
 
