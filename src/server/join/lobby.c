@@ -66,9 +66,11 @@ static const char *copy_reason(const struct lobby *lobby, char text[ERR_TEXT_BYT
 
 static struct outgoing *build_refusal(const struct lobby *lobby, uint64_t id)
 {
-    char text[ERR_TEXT_BYTES];
+    char reason[ERR_TEXT_BYTES], text[sizeof NOT_JOINED_TEXT + ERR_TEXT_BYTES];
     Mcomp__V1__Response response = wire_response_ok(id, MCOMP__V1__RESPONSE__RESULT__NOT_SET, NULL);
-    if (!copy_reason(lobby, text)[0])
+    const bool is_joining = !lobby->compares && lobby->self->node >= lobby->self->config->nodes;
+    snprintf(text, sizeof text, "%s%s", is_joining ? NOT_JOINED_TEXT : "", copy_reason(lobby, reason));
+    if (!reason[0])
         snprintf(text, sizeof text, "node %" PRIu32 " is starting: try again", lobby->self->node);
     else if (lobby->compares)
         response.reason = MCOMP__V1__REASON_CODE__REASON_CODE_JOURNALS_DIFFER;
