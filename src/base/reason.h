@@ -29,6 +29,7 @@ enum reason {
     REASON_CLIENT_EXPIRED,
     REASON_PEER_REPORTS_EXPIRY, /* The peer finds that our certificate has expired, or is not valid yet. */
     REASON_REVOKED,
+    REASON_IDENTITY_REFUSED, /* The node finds our certificate revoked, or does not know its user. */
 };
 
 /** Returns the code to send. It is never 0, which tells the receiver that the sender has no code for its text. */

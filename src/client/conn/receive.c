@@ -154,6 +154,8 @@ static bool take_closing(struct conn *conn, const struct wire_response *response
         return false;
     }
     err_set(&conn->fault, try_again ? MCOMP_UNAVAILABLE : MCOMP_INTERNAL, "the node closed the connection: %s", why.text);
+    if (response->status == MCOMP_UNAUTHENTICATED)
+        conn->fault.reason = REASON_IDENTITY_REFUSED;
     conn->farewell = conn->state == CONN_READY && response->status == MCOMP_UNAVAILABLE;
     conn->broken = try_again; /* lost like any other: this response is valid */
     return false;
