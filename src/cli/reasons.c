@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/reasons.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "cli/inspect/findings.h"
@@ -23,10 +24,4 @@ bool reason_names_region(const char *problem, const char *region)
 {
     size_t length = strlen(region);
     return strncmp(problem, region, length) == 0 && problem[length] == ':' && problem[length + 1] == ' ';
-}
-
-bool reason_find_revoked_serial(const char *text, char serial[CONFIG_SERIAL_BYTES])
-{
-    const char *subject = strstr(text, "the certificate ");
-    return subject && strstr(subject, " was revoked") && sscanf(subject, "the certificate %64[0-9a-f]", serial) == 1;
 }

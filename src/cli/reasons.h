@@ -3,8 +3,7 @@
 #ifndef CLI_REASONS_H
 #define CLI_REASONS_H
 
-#include "base/reason.h"
-#include "config/config.h"
+#include "base/err.h"
 #include "mcomp.h"
 
 /** Returns the reason for `error`, with which a call to `node` has just failed, if no connection could be opened. */
@@ -20,8 +19,5 @@ const char *reason_mark_remedy(enum reason reason, const char *text, char marked
 
 /** Returns true if a MigrationStatus.problem is about this region. The name has no field of its own. */
 bool reason_names_region(const char *problem, const char *region);
-
-/** Returns true and sets `serial` if a server's error reports a revoked certificate. */
-bool reason_find_revoked_serial(const char *text, char serial[CONFIG_SERIAL_BYTES]);
 
 #endif

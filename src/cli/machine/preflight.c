@@ -11,6 +11,7 @@
 #include "client/handle.h"
 #include "config/access_hash.h"
 #include "mcomp_look.h"
+#include "net/tls/context.h"
 
 #define USE_CURRENT_FILE "use the grid's current file, or install this one on the running machines first"
 
@@ -59,9 +60,15 @@ static void *query_server(void *arg)
     Mcomp__V1__StatusQuery request = MCOMP__V1__STATUS_QUERY__INIT;
     struct mcomp_error error;
     request.locate_plus_one = 1;
-    if (query->grid && call_node(query->grid, WIRE_OP_STATUS, query->node, &request, handle_status, query,
-                                 query->timeout_ms, &error) != MCOMP_OK)
-        snprintf(query->report->problem, ERR_TEXT_BYTES, "%.*s", (int)ERR_TEXT_BYTES - 1, error.text);
+    struct identity self = {0};
+    if (!query->grid || call_node(query->grid, WIRE_OP_STATUS, query->node, &request, handle_status, query,
+                                  query->timeout_ms, &error) == MCOMP_OK)
+        return NULL;
+    snprintf(query->report->problem, ERR_TEXT_BYTES, "%.*s", (int)ERR_TEXT_BYTES - 1, error.text);
+    if (query->grid->security && reason_of_error(query->grid, query->node, &error) == REASON_IDENTITY_REFUSED)
+        tls_context_get_identity(query->grid->security, &self);
+    if (self.role != IDENTITY_USER) /* a user may merely be unknown */
+        snprintf(query->report->revoked_serial, CONFIG_SERIAL_BYTES, "%s", self.serial);
     return NULL;
 }
 
@@ -126,10 +133,9 @@ static enum mcomp_status check_access(const struct preflight *state, const struc
 }
 
 /** A server that refuses our certificate reports no status, and only its error shows what the file lacks. */
-static enum mcomp_status check_refusal(const char *problem, const struct config *config, struct err *err)
+static enum mcomp_status check_refusal(const char *serial, const struct config *config, struct err *err)
 {
-    char serial[CONFIG_SERIAL_BYTES];
-    if (reason_find_revoked_serial(problem, serial) && !node_keys_is_shut_out(config, serial))
+    if (serial[0] && !node_keys_is_shut_out(config, serial))
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "%s lacks the running grid's revocation of the certificate %s: use the grid's current file",
                        config->path, serial);
@@ -141,7 +147,7 @@ enum mcomp_status preflight_check_install(const struct preflight *state, const s
 {
     bool is_up = false, has_addresses = false;
     for (const struct server_report *report = state->server; report < state->server + SERVERS_MAX; report++) {
-        if (check_refusal(report->problem, plan->config, err) != MCOMP_OK)
+        if (check_refusal(report->revoked_serial, plan->config, err) != MCOMP_OK)
             return err->code;
         is_up |= report->joined > 0;
         has_addresses |= report->joined > 0 && !report->is_outdated;

@@ -16,6 +16,7 @@ struct preflight {
         uint32_t access_hash;         /* its config_hash_access(), or 0 if unknown */
         uint32_t joined;              /* its node count */
         char problem[ERR_TEXT_BYTES]; /* why it does not respond */
+        char revoked_serial[CONFIG_SERIAL_BYTES]; /* of our certificate, if it refuses that as revoked */
     } server[SERVERS_MAX];
 };
 
