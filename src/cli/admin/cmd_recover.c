@@ -301,8 +301,7 @@ static bool lacks_name_table(const struct grid_state *state, uint32_t node)
     const struct region_listing_query query = {.node = node, .cached = true};
     enum mcomp_status status =
         region_listing_fetch(state->grid, &query, &listing, cli_timeout_ms(state->cli), &ignored);
-    bool is_absent =
-        status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND;
+    bool is_absent = status == MCOMP_OK ? listing.directory_slots == 0 : status == MCOMP_NOT_FOUND;
     region_listing_free(&listing);
     return is_absent;
 }
@@ -370,8 +369,7 @@ static json_t *state_json(const struct grid_state *state)
             json_object_set_new(object, "missing_process", output_json_text(node->recovery.missing));
             json_object_set_new(object, "snapshot_round", output_json_number(node->recovery.saved_round));
             json_object_set_new(object, "snapshot_cut_utc_ns", output_json_number(node->recovery.saved_cut_ns));
-            json_object_set_new(object, "snapshot_problem",
-                                output_json_text(node->recovery.saved_problem));
+            json_object_set_new(object, "snapshot_problem", output_json_text(node->recovery.saved_problem));
         }
         json_array_append_new(nodes, object);
     }

@@ -7,8 +7,8 @@
 
 /** What is known about the nodes before the checks. */
 struct names_survey {
-    bool is_directory_up;        /* the directory's node responds, and serves its data */
-    bool file_has_patterns;      /* the local mcomp.cfg has a user with `names` or `read_names` */
+    bool is_directory_up;   /* the directory's node responds, and serves its data */
+    bool file_has_patterns; /* the local mcomp.cfg has a user with `names` or `read_names` */
 };
 
 /** Reports quotas, a nearly full directory, suspect entries, and whatever undermines rights by name. The number of

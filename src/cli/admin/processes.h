@@ -29,8 +29,8 @@ struct process_state {
     struct mcomp_journal journal;
     struct mcomp_disks disks;
     struct node_growth growth;
-    bool uses_added_nodes; /* migration = "full" */
-    uint64_t ca_end_s; /* 0 if unknown. */
+    bool uses_added_nodes;    /* migration = "full" */
+    uint64_t ca_end_s;        /* 0 if unknown. */
     uint32_t council_members; /* 0 if there is no council. */
     char council_problem[ERR_TEXT_BYTES];
     char role_text[ERR_TEXT_BYTES];       /* copy.text, without its limit of length. */
@@ -48,7 +48,7 @@ struct process_state {
 };
 
 struct process_survey {
-    const struct cli *cli; /* Borrowed. */
+    const struct cli *cli;                     /* Borrowed. */
     const struct config *config;               /* Borrowed. */
     struct mcomp *grid;                        /* Borrowed. */
     struct mcomp *handle[2];                   /* Owned. For the home and the second processes; NULL with one copy. */

@@ -34,7 +34,8 @@ void findings_add(struct findings *findings, uint32_t node, enum grade grade, co
 void findings_addf(struct findings *findings, uint32_t node, enum grade grade, const char *check, const char *format,
                    ...) PRINTF_LIKE(5, 6);
 
-/** In the text of a finding, the first of these marks the start of its remedy. That is omitted under a cause, which has its own. */
+/** In the text of a finding, the first of these marks the start of its remedy. That is omitted under a cause, which has
+ * its own. */
 #define REMEDY "\x1f"
 
 /** Like findings_addf(). If a cause of one of these kinds affects the node, the finding is listed as its consequence.

@@ -50,8 +50,7 @@ static enum mcomp_status wait_until_safe(struct check *self, const struct cli *c
             preflight_query(&self->state, &self->plan, cli_timeout_ms(cli));
             code = preflight_check_copies(&self->state, &self->plan, err);
         }
-        if (code == MCOMP_OK || code == MCOMP_PERMISSION_DENIED ||
-            clock_mono_ns() - start_ns >= wait_ns)
+        if (code == MCOMP_OK || code == MCOMP_PERMISSION_DENIED || clock_mono_ns() - start_ns >= wait_ns)
             return code;
         if (strcmp(reported, err->text) != 0)
             cli_message(cli, "waiting: %s", err->text);

@@ -189,7 +189,8 @@ static void check_certificates(struct grid_view *view)
     struct err hosts = {0};
     char nodes[NODE_SET_TEXT_BYTES], when[CLOCK_TEXT_BYTES];
     for (uint32_t i = 0; i < 2 * view->survey.nodes; i++) {
-        const uint64_t end_s = get_process(view, i)->security.certificate_end_s, ca_end_s = get_process(view, i)->ca_end_s;
+        const uint64_t end_s = get_process(view, i)->security.certificate_end_s,
+                       ca_end_s = get_process(view, i)->ca_end_s;
         const enum reason reason = get_error_reason(view, i);
         first_end_s = end_s && end_s < first_end_s ? end_s : first_end_s;
         first_end_s = ca_end_s && ca_end_s < first_end_s ? ca_end_s : first_end_s;

@@ -9,13 +9,13 @@
 struct preflight {
     struct server_report {
         bool responds;
-        bool is_current;              /* it is a primary or an in-sync backup */
-        bool is_alone;                /* it is a primary without a backup */
-        bool is_outdated;             /* it has other addresses than the file */
-        bool has_other_size;          /* its segment_size or nodes differs from the file */
-        uint32_t access_hash;         /* its config_hash_access(), or 0 if unknown */
-        uint32_t joined;              /* its node count */
-        char problem[ERR_TEXT_BYTES]; /* why it does not respond */
+        bool is_current;                          /* it is a primary or an in-sync backup */
+        bool is_alone;                            /* it is a primary without a backup */
+        bool is_outdated;                         /* it has other addresses than the file */
+        bool has_other_size;                      /* its segment_size or nodes differs from the file */
+        uint32_t access_hash;                     /* its config_hash_access(), or 0 if unknown */
+        uint32_t joined;                          /* its node count */
+        char problem[ERR_TEXT_BYTES];             /* why it does not respond */
         char revoked_serial[CONFIG_SERIAL_BYTES]; /* of our certificate, if it refuses that as revoked */
     } server[SERVERS_MAX];
 };

@@ -53,8 +53,8 @@ static void compare_addresses(struct grid_view *view)
         is_in_use |= view->survey.state[i / 2][i % 2].addresses_hash == hash;
     for (uint32_t i = 0; i < 2 * nodes; i++) {
         const struct process_state *process = &view->survey.state[i / 2][i % 2];
-        view->has_other_addresses[i] =
-            is_in_use && process->growth.node_count == nodes && process->addresses_hash && process->addresses_hash != hash;
+        view->has_other_addresses[i] = is_in_use && process->growth.node_count == nodes && process->addresses_hash &&
+                                       process->addresses_hash != hash;
     }
 }
 
@@ -125,7 +125,8 @@ static void query_layout(struct grid_view *view, uint32_t timeout_ms)
         uint32_t node = (view->config->nodes - 1 + i) % view->survey.nodes;
         Mcomp__V1__Diagnose request = MCOMP__V1__DIAGNOSE__INIT;
         struct mcomp_error ignored;
-        if (view->survey.outage[node].status != MCOMP_OK || process_survey_get_serving(&view->survey, node)->security.partial)
+        if (view->survey.outage[node].status != MCOMP_OK ||
+            process_survey_get_serving(&view->survey, node)->security.partial)
             continue;
         request.layout = true;
         (void)!call_node(view->grid, WIRE_OP_DIAGNOSE, node, &request, handle_layout, view, timeout_ms, &ignored);

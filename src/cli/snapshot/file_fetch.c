@@ -99,7 +99,8 @@ static enum mcomp_status create_temp_directory(const char *name, struct err *err
 static enum mcomp_status set_time_error(const struct node_query *node, uint32_t number, struct err *err)
 {
     if (node->response)
-        return err_set(err, MCOMP_DATA_LOSS, "the snapshot process of node %" PRIu32 " sent no data: see its log", number);
+        return err_set(err, MCOMP_DATA_LOSS, "the snapshot process of node %" PRIu32 " sent no data: see its log",
+                       number);
     *err = node->err;
     return err->code;
 }

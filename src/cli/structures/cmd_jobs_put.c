@@ -167,7 +167,8 @@ static enum cli_exit parse_lines(const struct cli *cli, char *text, size_t bytes
         text[length] = '\0';
         if (settings->type != VALUE_DATA && text_utf8_prefix(text, strlen(text)) < length)
             return cli_quit(cli, CLI_USAGE,
-                            "line %zu: " VALUE_NOT_UTF8_TEXT "; --type data accepts any bytes; nothing was added", line);
+                            "line %zu: " VALUE_NOT_UTF8_TEXT "; --type data accepts any bytes; nothing was added",
+                            line);
         if (length > 0 && !value_parse(text, length, settings->type, &lines->values[lines->count++]))
             return cli_quit(cli, CLI_USAGE, "line %zu is not of the type given by --type; nothing was added", line);
         text = end + 1;

@@ -106,7 +106,9 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         return MCOMP_OK;
     enum mcomp_status status = region_find_limit(&call, directory, entry, next_bytes, &max_bytes);
     bool can_split = mode == CONFIG_MIGRATION_FULL && structure->kind == STRUCTURE_DICTIONARY;
-    const struct node_growth *node = &process_survey_get_serving(checker->survey, (uint32_t)(entry->info.address / directory->segment_bytes))->growth;
+    const struct node_growth *node =
+        &process_survey_get_serving(checker->survey, (uint32_t)(entry->info.address / directory->segment_bytes))
+             ->growth;
     bool has_refused = node->problem[0] != 0, is_named = reason_names_region(node->problem, entry->info.name);
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
@@ -158,7 +160,7 @@ static void report_shortages(struct checker *checker, const struct region_direct
             : shortage->lacks_rights ? ": at its last attempt, the server found " REGION_OTHER_RIGHTS_TEXT
                                        "; give its users more addresses in mcomp.cfg, "
                                        "or names in place of ranges"
-            : remedy);
+                                     : remedy);
     }
 }
 

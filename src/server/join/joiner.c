@@ -194,7 +194,8 @@ static void report_wait(const struct member *self, struct err *err)
     if (self->node < self->config->nodes)
         err_wrap(err, err->code, "node %" PRIu32 " must learn the node count from the others", self->node);
     if (wait_ms(0) && membership_report(self->node, err->text))
-        log_line(LOG_WARN, "join", "wait", "", "%s%s", self->node < self->config->nodes ? "" : NOT_JOINED_TEXT, membership_copy_wait_reason(reason));
+        log_line(LOG_WARN, "join", "wait", "", "%s%s", self->node < self->config->nodes ? "" : NOT_JOINED_TEXT,
+                 membership_copy_wait_reason(reason));
 }
 
 /** Repeats the attempt until it succeeds. Returns false if the thread must stop. */

@@ -147,7 +147,8 @@ static enum mcomp_status run_step(const JoinNode *join, Mcomp__Copies__V1__JoinN
     char reason[JOIN_TEXT_BYTES];
     if (join->problem[0] && join->sender->node >= config_node_count(self->config) &&
         membership_report(join->sender->node, join->problem))
-        log_line(LOG_INFO, "join", "wait", "", "node %" PRIu32 " has not joined yet: %s", join->sender->node, membership_copy_wait_reason(reason));
+        log_line(LOG_INFO, "join", "wait", "", "node %" PRIu32 " has not joined yet: %s", join->sender->node,
+                 membership_copy_wait_reason(reason));
     if (join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_CHECK)
         return check_ready(join->sender->node, err);
     if (join->step == MCOMP__COPIES__V1__JOIN_NODE__STEP__STEP_COMMIT)

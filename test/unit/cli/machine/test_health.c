@@ -23,11 +23,12 @@ static int set_up(void **state UNUSED)
     view = (struct grid_view){.config = &config, .survey = {.state = processes, .outage = outages, .nodes = NODES}};
     machines_from_hosts(&view.machines, (const char *[]){"a", "b", "b", "c", "c", "a"}, NODES);
     for (uint32_t i = 0; i < 2 * NODES; i++)
-        processes[i / 2][i % 2] = (struct process_state){.has_responded = true,
-                                                         .is_serving = i % 2 == 0,
-                                                         .copy = {.role = i % 2 ? MCOMP_COPY_ROLE_BACKUP : MCOMP_COPY_ROLE_PRIMARY, .copies = 2},
-                                                         .council_members = NODES,
-                                                         .has_probes = true};
+        processes[i / 2][i % 2] = (struct process_state){
+            .has_responded = true,
+            .is_serving = i % 2 == 0,
+            .copy = {.role = i % 2 ? MCOMP_COPY_ROLE_BACKUP : MCOMP_COPY_ROLE_PRIMARY, .copies = 2},
+            .council_members = NODES,
+            .has_probes = true};
     return 0;
 }
 
