@@ -3,6 +3,8 @@
 #ifndef CLI_REASONS_H
 #define CLI_REASONS_H
 
+#include <stdbool.h>
+
 #include "base/err.h"
 #include "mcomp.h"
 

@@ -249,7 +249,8 @@ class Files(unittest.TestCase):
         self.assert_load_fails(
             '{"key": "a", "type": "integer", "value": "x"}', 'the value "x" is not of the type integer'
         )
-        self.assert_load_fails('{"key": "a", "base64": "A"}', "texts in base64")
+        for malformed in "A", "A===", "AA=A", "AAEC    ", "AA-_":
+            self.assert_load_fails(json.dumps({"key": "a", "base64": malformed}), "texts in base64")
         self.assert_load_fails('{"key": "a", "type": "integer", "base64": "AQAAAAAAAAA="}', "a number cannot be in")
         self.assert_load_fails('{"key": "a", "value": 1, "base64": "AAEC"}', "remove one of them")
         self.assert_load_fails('{"key": "a", "key_base64": "AAEC", "value": 1}', "remove one of them")

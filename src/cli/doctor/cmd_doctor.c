@@ -258,11 +258,11 @@ static void check_memory(struct doctor *doctor, const struct checked_process *pa
     uint32_t known = 0, troubled = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct mcomp_recovery *recovery = &patients[i].recovery;
+        const bool is_lost = patients[i].state->status.restore_state == MCOMP_RESTORE_STATE_LOST;
         known += patients[i].has_recovery;
         if (!patients[i].has_recovery && patients[i].status == MCOMP_OK)
-            find_at(doctor, i, patients[i].state->status.restore_state == MCOMP_RESTORE_STATE_LOST ? GRADE_BAD : GRADE_HINT, "memory", "not checked: %s; %s",
-                    patients[i].recovery_error.text, patients[i].state->status.restore_state == MCOMP_RESTORE_STATE_LOST ? "the node lost its memory: see 'mcomp recover'"
-                                                                                                           : "check its disk, or use a longer --timeout");
+            find_at(doctor, i, is_lost ? GRADE_BAD : GRADE_HINT, "memory", "not checked: %s; %s",
+                    patients[i].recovery_error.text, is_lost ? "the node lost its memory: see 'mcomp recover'" : "check its disk, or use a longer --timeout");
         if (!patients[i].has_recovery)
             continue;
         troubled += recovery->lost_ns || recovery->zeros_ns || recovery->state_problem[0] || has_returned(recovery);
@@ -441,7 +441,8 @@ static void check_standby(struct doctor *doctor, const struct checked_process *p
         find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "memory",
                     "%s would not notice a loss of its memory after a reboot" REMEDY ": make its state directory writable, and "
                 "restart it", patient->name);
-    disks_check_journal(&doctor->findings, node, patient->is_second ? ", second process" : ", home process", &patient->state->journal, patient->state->journal_warning);
+    disks_check_journal(&doctor->findings, node, patient->is_second ? ", second process" : ", home process", &patient->state->journal,
+                        patient->state->journal_warning);
     if (patient->state->journal.state == MCOMP_JOURNAL_STATE_FAILS)
         find_effect(doctor, CAUSED_BY_DISK, node, GRADE_BAD, "standby",
                     "%s cannot write its journal: %s" REMEDY "; repair or replace that disk", patient->name, patient->state->journal.text);

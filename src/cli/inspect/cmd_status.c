@@ -192,7 +192,8 @@ static void fill_journal(struct table_cell *cell, const struct asked *asked)
         cell->colour = COLOUR_YELLOW;
         return;
     }
-    snprintf(cell->text, TABLE_CELL_BYTES, "%s", is_on ? "on" : journal_state_text(&asked->state->journal, asked->survey->config->journal.mode == CONFIG_JOURNAL_1S));
+    snprintf(cell->text, TABLE_CELL_BYTES, "%s",
+             is_on ? "on" : journal_state_text(&asked->state->journal, asked->survey->config->journal.mode == CONFIG_JOURNAL_1S));
     cell->colour = is_whole && !asked->state->journal.text[0] ? COLOUR_GREEN : COLOUR_YELLOW;
 }
 
@@ -485,7 +486,8 @@ static enum cli_exit judge(const struct cli *cli, const struct asked *asked, uin
             if (asked[i].copy->copies == 2 && asked[i].state->disks.text[0] && !asked[i].state->journal.text[0])
                 cli_message(cli, "node %" PRIu32 " has its data on one disk only: %s", asked[i].node, asked[i].state->disks.text);
             if (asked[i].state->journal.text[0])
-                cli_message(cli, "the journal of node %" PRIu32 " %s: %s", asked[i].node, journal_trouble(&asked[i].state->journal), asked[i].state->journal.text);
+                cli_message(cli, "the journal of node %" PRIu32 " %s: %s", asked[i].node, journal_trouble(&asked[i].state->journal),
+                            asked[i].state->journal.text);
             continue;
         }
         tell_trouble(cli, &asked[i]);
