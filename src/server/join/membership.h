@@ -66,8 +66,9 @@ void membership_find_snapshot(uint32_t *round, uint32_t *nodes);
 MUST_CHECK enum mcomp_status membership_attach(struct restore_gate *gate, struct err *err);
 void membership_detach(void);
 
-#define NOT_JOINED_TEXT "this node has not joined yet: " /* precedes the reason of an added node, except in join_text \
-                                                          */
+#define NOT_JOINED_TEXT                                                                           \
+    "this node has not joined yet: " /* precedes the reason of an added node, except in join_text \
+                                      */
 
 /** Publishes why `node` has not joined. A settled process keeps the reason of the lowest node, and forgets it unless it
  *  is repeated. Returns true if the text is new, and so worth logging. */

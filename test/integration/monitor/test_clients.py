@@ -9,9 +9,7 @@ import json
 import os
 import re
 import signal
-import socket
 import subprocess
-import threading
 import unittest
 import urllib.request
 from collections.abc import Iterator
