@@ -218,6 +218,7 @@ type StatusResult = pbStatusResult
 //	Problem        string // why the last part that needed space got none, with the remedy; empty again once one has grown
 //	ReclaimedBytes uint64 // memory that dictionaries and queues have returned to the grid
 //	Reason         ReasonCode // for `problem`
+//	ProblemAddress uint64 // for `problem`: the address of that part
 //	GrowsLogs      bool // the node migrates, so a structure on it may start small
 type MigrationStatus = pbMigrationStatus
 

@@ -19,9 +19,3 @@ const char *reason_mark_remedy(enum reason reason, const char *text, char marked
     snprintf(marked, REASON_MARKED_BYTES, "%.*s%s%s", (int)(remedy - text), text, *remedy ? REMEDY : "", remedy);
     return marked;
 }
-
-bool reason_names_region(const char *problem, const char *region)
-{
-    size_t length = strlen(region);
-    return strncmp(problem, region, length) == 0 && problem[length] == ':' && problem[length + 1] == ' ';
-}

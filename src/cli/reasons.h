@@ -19,7 +19,4 @@ const char *reason_mark_remedy(enum reason reason, const char *text, char marked
 /** The same with a buffer that lives until the end of the enclosing block. */
 #define MARK_REMEDY(reason, text) reason_mark_remedy(reason, text, (char[REASON_MARKED_BYTES]){0})
 
-/** Returns true if a MigrationStatus.problem is about this region. The name has no field of its own. */
-bool reason_names_region(const char *problem, const char *region);
-
 #endif

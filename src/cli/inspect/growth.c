@@ -34,6 +34,7 @@ static void copy_migration(struct node_growth *growth, const Mcomp__V1__Migratio
     growth->completed = migration->completed;
     growth->failed = migration->failed;
     text_show(growth->region, sizeof growth->region, migration->region, strlen(migration->region));
+    growth->problem_address = migration->problem_address;
     text_show(growth->problem, sizeof growth->problem, migration->problem, strlen(migration->problem));
     growth->reason = (enum reason)migration->reason;
 }

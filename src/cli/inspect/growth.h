@@ -27,6 +27,7 @@ struct node_growth {
     bool is_split;
     uint64_t completed, failed;      /* migrations since the server started */
     char problem[GROWTH_TEXT_BYTES]; /* why the last part that needed space got none, or empty */
+    uint64_t problem_address;        /* of that part */
     enum reason reason;              /* the code for `problem` */
 };
 

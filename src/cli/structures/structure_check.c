@@ -109,7 +109,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
     const struct node_growth *node =
         &process_survey_get_serving(checker->survey, (uint32_t)(entry->info.address / directory->segment_bytes))
              ->growth;
-    bool has_refused = node->problem[0] != 0, is_named = reason_names_region(node->problem, entry->info.name);
+    bool has_refused = node->problem[0] != 0, is_named = has_refused && node->problem_address == entry->info.address;
     /* Only the servers know the rights, and whether the last gaps are of use to a split dictionary. Other refusals may
      * be out of date. */
     bool lacks_rights = is_named && node->reason == REASON_OTHER_RIGHTS;

@@ -606,6 +606,7 @@ Mcomp__V1__MigrationStatus *migration_get_status(struct migration_shared *shared
     if (shared) {
         pthread_mutex_lock(&shared->lock);
         *status = shared->status;
+        status->message.problem_address = status->problem[0] ? shared->node->base + status->problem_offset : 0;
         pthread_mutex_unlock(&shared->lock);
     }
     status->message.mode = migration_mode_to_wire(config->migration);

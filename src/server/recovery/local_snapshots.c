@@ -6,8 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ABANDONED "a restore or reset has abandoned the earlier snapshots"
-
 static const char *base_name(const char *path)
 {
     const char *slash = strrchr(path, '/');
@@ -47,9 +45,12 @@ static bool try_snapshot(const struct config *config, const struct snapshot_entr
     bool chosen = rollback->file &&
                   snapshot_identity_of_copies(snapshot->identity) == snapshot_identity_of_copies(rollback->file);
     if (entry->round <= rollback->round && !chosen) {
-        if (!strstr(snapshot->problem, ABANDONED)) /* report only the newest abandoned snapshot */
-            snprintf(snapshot->problem, sizeof snapshot->problem,
-                     ABANDONED "; 'mcomp snapshot restore %.150s' uses it anyway", entry->name);
+        if (!snapshot->has_abandoned) /* report only the newest abandoned snapshot */
+            snprintf(
+                snapshot->problem, sizeof snapshot->problem,
+                "a restore or reset has abandoned the earlier snapshots; 'mcomp snapshot restore %.150s' uses it anyway",
+                entry->name);
+        snapshot->has_abandoned = true;
         return false;
     }
     snapshot->round = entry->round;

@@ -28,6 +28,7 @@ struct local_snapshot {
     uint64_t identity;   /* snapshot_reader_identity() */
     uint32_t node_count; /* nodes in the snapshot; 0 if it has another segment_size or number of initial nodes */
     char path[LOCAL_SNAPSHOT_PATH_BYTES];
+    bool has_abandoned;           /* a newer file was skipped because it is abandoned */
     char problem[ERR_TEXT_BYTES]; /* why newer files are unusable or the directory is unreadable, or empty */
     /* time of the oldest valid file with the grid's current shape, which proves that every node had data; if all files
      * are damaged, the time of the oldest; 0 if there is none */

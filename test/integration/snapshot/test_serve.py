@@ -170,8 +170,10 @@ class Serve(unittest.TestCase):
             self.assertEqual(connection.call("list_transactions")["status"], "OK")
             self.assertEqual(connection.call("reduce", operation=1, type=4, address=K, length=8)["status"], "UNIMPLEMENTED")
             self.assertEqual(connection.call("update", rows={"addresses": K.to_bytes(8, "little")})["status"], "PERMISSION_DENIED")
+            for op in "create_region", "grow_region", "drop_region":
+                self.assertEqual(connection.call(op)["status"], "PERMISSION_DENIED")
         said = self.end(process, signal.SIGINT)
-        self.assertIn("(9 refused)", said)
+        self.assertIn("(12 refused)", said)
 
     def test_damage_is_told_and_the_rest_is_served(self):
         damaged = os.path.join(self.folder, "damaged.mcsnap")
