@@ -16,8 +16,6 @@ PLACES = [
     ("clients/python/mcomp/_version.py", r'^VERSION = "([^"]+)"'),
     ("docker/Dockerfile", r"^ARG VERSION=(\S+)"),
     ("docker/helm/Chart.yaml", r"^(?:version|appVersion): (\S+)"),
-    ("docker/k8s/copies-pods.yaml", r"image: mcomp:(\S+)"),
-    ("docker/k8s/mcomp.yaml", r"image: mcomp:(\S+)"),
     ("docker/kubernetes/mcomp.yaml", r"image: mcomp:(\S+)"),
     ("docs/run/install.md", r"mcomp-([\d.]+)-linux"),
     ("include/mcomp.h", r'Version of the library, "([^"]+)"'),

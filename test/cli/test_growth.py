@@ -101,7 +101,7 @@ class AddedNodes(unittest.TestCase):
             self.assertEqual(grid.findings("added nodes"), [])
 
     def test_servers_see_a_replaced_file_in_a_mounted_directory(self):
-        """The arrangement of docker/compose.yaml."""
+        """The arrangement of docker/kubernetes."""
         with GrowingGrid(start=False) as grid:
             mounted = grid.path("mounted/mcomp.cfg")
             os.makedirs(mounted)

@@ -4,15 +4,19 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import pathlib
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
+import unittest
+from typing import Any
 
 import cluster as containers
-from cluster import TOP, docker, power_off
+from cluster import GIB, TOP, K, docker, power_off
 from engine import INSIDE, run
 from lib.grid import Port, random_digits
 from lib.snapshots import late
@@ -26,6 +30,9 @@ class Project:
     """Leaving the `with` block removes all containers and volumes. After an exception, it first prints their logs."""
 
     def __init__(self, kind: str) -> None:
+        needed = 10 if kind == "production" else 5
+        if containers.ENGINE.disk_space() < needed * GIB:
+            raise unittest.SkipTest(f"the journals need {needed} GiB on a disk for the engine's volumes")
         self.name = f"mcomp-test-{random_digits()}"
         self.network = f"{self.name}_default"
         self.label = f"label=com.docker.compose.project={self.name}"
@@ -59,9 +66,12 @@ class Project:
             self.compose("down", "--volumes", "--remove-orphans", check=False)
             docker("volume", "rm", *docker("volume", "ls", "--quiet", "--filter", self.label).split(), check=False)
 
+    def port(self, shipped: int) -> int:
+        """Returns the host's port for one that compose.yaml publishes."""
+        return self.ports.get(shipped, shipped)
+
     def address(self, port: int) -> str:
-        """Returns the host's address for a port that compose.yaml publishes."""
-        return f"127.0.0.1:{self.ports.get(port, port)}"
+        return f"127.0.0.1:{self.port(port)}"
 
     def edit(self, name: str, pattern: str, replacement: str) -> None:
         """Replaces a file, as an editor does."""
@@ -69,6 +79,11 @@ class Project:
         edited.write_text(re.sub(pattern, replacement, path.read_text(), flags=re.M))
         edited.chmod(0o644)
         edited.replace(path)
+
+    def shrink(self) -> None:
+        """Gives each node K bytes, and takes snapshots only on request. Call it before up()."""
+        self.edit("mcomp.cfg", '"64MiB"', f'"{K}"')
+        self.edit("mcomp.cfg", 'interval = "10min" +full_interval = "6h"', 'interval = 0  takeover = "1s"')
 
     def compose(self, *arguments: str, check: bool = True) -> str:
         return str(
@@ -99,9 +114,31 @@ class Project:
     def mcomp(self, *arguments: object, service: str = "node-0") -> str:
         return str(docker("exec", self.container(service), "mcomp", "--timeout", PATIENCE, *map(str, arguments)))
 
-    def take_snapshot(self, service: str = "node-0") -> None:
+    def client_command(self, *arguments: object, service: str = "web") -> list[str]:
+        """Returns a command that runs mcomp, by default in the container without a node."""
+        patience = [] if "--timeout" in arguments else ["--timeout", PATIENCE]
+        return ["docker", "exec", "--interactive", self.container(service), "mcomp", *patience, *map(str, arguments)]
+
+    def run_client(
+        self, *arguments: object, stdin: bytes = b"", check: bool = True, service: str = "web"
+    ) -> subprocess.CompletedProcess[bytes]:
+        command = self.client_command(*arguments, service=service)
+        done = subprocess.run(command, input=stdin, capture_output=True, timeout=2 * PATIENCE_S, check=False)
+        assert not check or done.returncode == 0, (arguments, done.returncode, done.stderr)
+        return done
+
+    def read(self, address: int, length: int) -> bytes:
+        return self.run_client("read", "--raw", address, length).stdout
+
+    def write(self, address: int, data: bytes) -> None:
+        self.run_client("write", address, stdin=data)
+
+    def status(self) -> Any:
+        return json.loads(self.run_client("status", "--json").stdout)
+
+    def take_snapshot(self) -> None:
         """Requests a snapshot until a round meets its time limits."""
-        command = ("docker", "exec", self.container(service), "mcomp", "--timeout", PATIENCE, "snapshot", "now")
+        command = ("docker", "exec", self.container("node-0"), "mcomp", "--timeout", PATIENCE, "snapshot", "now")
         done = wait_until(lambda: not late((result := run(*command, check=False)).stdout) and result, what="a snapshot")
         assert done.returncode == 0, done.stdout
 

@@ -20,12 +20,6 @@ def text_of(*path):
         return file.read()
 
 
-def kubernetes_config(name="mcomp.yaml"):
-    """mcomp.cfg out of the ConfigMap."""
-    lines = text_of("docker", "k8s", name).split("  mcomp.cfg: |\n")[1].split("---")[0].splitlines()
-    return "\n".join(line.strip() for line in lines) + "\n"
-
-
 def with_added_nodes(text):
     """Removes the comment signs before the sample added_node sections."""
     return re.sub(r"^# (added_node|  \w*address|\}$)", r"\1", text, flags=re.M)
@@ -35,42 +29,23 @@ class Files(unittest.TestCase):
     def test_it_bears_the_version_of_the_project(self):
         version = re.search(r"project\(mcomp VERSION (\S+)", text_of("CMakeLists.txt")).group(1)
         self.assertIn(f"ARG VERSION={version}\n", text_of("docker", "Dockerfile"))
-        for name in ("mcomp.yaml", "copies-pods.yaml"):
-            self.assertEqual(set(re.findall(r"image: mcomp:(\S+)", text_of("docker", "k8s", name))), {version}, name)
 
     def test_compose_understands_its_files(self):
-        for names in (("compose.yaml",), ("compose.yaml", "compose.host-memory.yaml"), ("compose.yaml", "compose.security.yaml"),
-                      ("compose.yaml", "compose.copies.yaml"), ("compose.yaml", "compose.node-3.yaml"),
-                      ("compose.yaml", "compose.copies.yaml", "compose.security.yaml", "compose.copies.security.yaml", "compose.node-3.yaml",
-                       "compose.node-3.copies.yaml", "compose.node-3.security.yaml", "compose.node-3.copies.security.yaml")):
-            files = [word for name in names for word in ("--file", os.path.join(TOP, "docker", name))]
-            done = run(*containers.ENGINE.compose, *files, "config", "--quiet", check=False)
-            self.assertEqual((done.returncode, done.stdout), (0, ""), names)
-            if "compose.security.yaml" in names:  # no container may see the directory, which then holds all keys
-                self.assertNotRegex(run(*containers.ENGINE.compose, *files, "config").stdout, r"/docker/?(:|\n *target:)")
+        for name in ("cluster", "production"):
+            done = run(*containers.ENGINE.compose, "config", "--quiet", check=False, cwd=os.path.join(TOP, "docker", name))
+            self.assertEqual((done.returncode, done.stdout), (0, ""), name)
 
     def test_every_configuration_is_sound(self):
         with tempfile.TemporaryDirectory(prefix="mcomp-cluster-") as folder:
             os.chmod(folder, 0o755)
-            for name, text in (("compose", text_of("docker", "mcomp.cfg")), ("host", text_of("docker", "host.cfg")),
-                               ("host-copies", text_of("docker", "host.copies.cfg")), ("kubernetes", kubernetes_config()),
-                               ("compose-copies", text_of("docker", "copies.cfg")), ("kubernetes-copies", kubernetes_config("copies-config.yaml")),
-                               ("kubernetes-production", kubernetes_config("../k8s-production/config.yaml"))):
+            for name in ("cluster", "production", "kubernetes"):
                 path = os.path.join(folder, name)
                 with open(path, "w", encoding="utf-8") as file:
-                    file.write(with_added_nodes(text))
+                    file.write(with_added_nodes(text_of("docker", name, "mcomp.cfg")))
                 shown = docker("run", "--rm", "--network", "none", "--volume", f"{path}:/etc/mcomp/mcomp.cfg:ro", containers.ENGINE.image,
                                "mcomp", "config", "check")
                 self.assertIn("64 MiB", shown)
                 self.assertIn("(added)", shown)
-
-    def test_each_pod_finds_the_node_whose_second_process_it_hosts(self):
-        script = text_of("docker", "k8s", "copies-pods.yaml").split("value: |\n")[1].split("          ports:")[0].replace("/etc/mcomp/mcomp.cfg", "-")
-        config = kubernetes_config("copies-config.yaml")
-        for text, expected in ((config, ["2", "0", "1", "", "", ""]), (with_added_nodes(config), ["2", "0", "1", "4", "3", ""])):
-            for pod, node in enumerate(expected):
-                done = subprocess.run(["sh", "-c", script], input=text, env=dict(os.environ, MCOMP_NODE=str(pod)), capture_output=True, text=True, check=False)
-                self.assertEqual((done.stdout.strip(), done.returncode), (node, 0 if node else 1), done.stderr)
 
     def test_an_upgrade_without_tls_gives_only_new_pods_the_key(self):
         if not shutil.which("kubectl"):
@@ -88,11 +63,6 @@ class Files(unittest.TestCase):
         objects = run("kubectl", "kustomize", folder).stdout
         self.assertRegex(objects, r"(?s)trusted_network = true.*kind: ConfigMap\nmetadata:\n  name: mcomp-trusted\n.*configMap:\n +name: mcomp-trusted\n")
         self.assertEqual(objects.count("kind: ConfigMap"), 1)
-
-    def test_the_machine_sees_the_same_grid(self):
-        for key in ("grid", "segment_size", "nodes"):
-            one, other = (re.search(rf"^{key} += (.*)$", text_of("docker", name), re.M).group(1) for name in ("mcomp.cfg", "host.cfg"))
-            self.assertEqual(one, other)
 
 
 class Kubernetes(unittest.TestCase):
@@ -117,23 +87,10 @@ class Kubernetes(unittest.TestCase):
         return [subprocess.run([self.program, "--strict", "-k", version, path], capture_output=True, text=True, check=False) for version in KUBERNETES]
 
     def test_the_manifest_is_valid(self):
-        for done in self.validate(os.path.join(TOP, "docker", "k8s", "mcomp.yaml")):
+        for done in self.validate(os.path.join(TOP, "docker", "kubernetes", "mcomp.yaml")):
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-            for kind in ("configmap", "service", "priorityclass", "statefulset", "poddisruptionbudget", "networkpolicy"):
+            for kind in ("service", "statefulset", "poddisruptionbudget", "networkpolicy"):
                 self.assertIn(f"{kind}/mcomp", done.stdout + done.stderr)
-
-    def test_two_copies_are_valid(self):
-        if not shutil.which("kubectl"):
-            self.skipTest("kubectl is missing, which puts the files together")
-        made = subprocess.run(["kubectl", "kustomize", os.path.join(TOP, "docker", "k8s-production")], capture_output=True, text=True, check=True).stdout
-        self.assertRegex(made, r'journal += \\?"always')
-        for container in ("mcompd", "snapd", "second", "second-snapd"):
-            self.assertIn(f"        name: {container}\n", made)
-        with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as file:
-            file.write(made)
-            file.flush()
-            for done in self.validate(file.name):
-                self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_one_container_per_pod_is_valid(self):
         if not shutil.which("kubectl"):
@@ -144,16 +101,13 @@ class Kubernetes(unittest.TestCase):
         docker(*mcomp, "init", "--production", "/etc/mcomp")
         self.assertRegex(docker(*mcomp, "run", "--host", "mcomp-0", "--list"), "mcompd-2-second +mcomp-0.mcomp.grid.svc:7110")
         run("kubectl", "kustomize", "--output", f"{folder}/all.yaml", folder)
-        new, old = text_of(folder, "all.yaml"), run("kubectl", "kustomize", os.path.join(TOP, "docker", "k8s-production")).stdout
-        self.assertNotIn("ca.key", new)
-        immutable = r"^  (?:podManagementPolicy|selector|serviceName|volumeClaimTemplates):.*\n(?:  [ -].*\n)*"
-        self.assertEqual(re.findall(immutable, new, re.M), re.findall(immutable, old, re.M))  # so a conversion can apply it
+        self.assertNotIn("ca.key", text_of(folder, "all.yaml"))
         for done in self.validate(f"{folder}/all.yaml"):
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
     def test_the_validator_sees_a_mistake(self):
         with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as file:
-            file.write(text_of("docker", "k8s", "mcomp.yaml").replace("containerPort: 7100", "containerPort: seven"))
+            file.write(text_of("docker", "kubernetes", "mcomp.yaml").replace("containerPort: 7100", "containerPort: seven"))
             file.flush()
             for done in self.validate(file.name):
                 self.assertNotEqual(done.returncode, 0)

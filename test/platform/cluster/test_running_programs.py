@@ -7,7 +7,7 @@ import unittest
 
 import built
 import cluster as containers
-from cluster import GIB, docker, inspect, power_off
+from cluster import docker, inspect, power_off
 from lib.waiting import PATIENCE, wait_until
 from project import Project
 
@@ -72,8 +72,8 @@ class RunningPrograms(unittest.TestCase):
         self.assertNotEqual(find_ip_address(project, "node-1"), old_address)
 
     def test_count_is_exact_through_a_kill_a_replacement_and_growth(self) -> None:
-        if containers.ENGINE.disk_space() < 10 * GIB or not built.can_run_there():
-            self.skipTest("needs 10 GiB on a disk for the journals, and a Python that runs in the base image")
+        if not built.can_run_there():
+            self.skipTest("needs a Python that runs in the base image")
         project = self.enterContext(Project("production"))
         project.up()
         self.programs = {}

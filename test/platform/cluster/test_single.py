@@ -3,14 +3,13 @@
 import json
 import os
 import re
-import subprocess
 import sys
 import tempfile
 import unittest
 import urllib.request
 
 import cluster as containers
-from cluster import TOP, docker, inspect
+from cluster import docker, inspect
 from engine import run
 from lib.grid import neighbours, program
 from lib.waiting import PATIENCE_S, wait_until
@@ -142,14 +141,3 @@ class Dev(unittest.TestCase):
         container = docker("run", "--detach", "--network", "none", containers.ENGINE.image, "dev")
         self.addCleanup(docker, "rm", "--force", "--volumes", container, check=False)
         wait_until(lambda: inspect(container)["State"]["Health"]["Status"] == "healthy", what="health")
-
-
-class Try(unittest.TestCase):
-    def test_the_script_that_shows_it(self):
-        environment = dict(os.environ, MCOMP_IMAGE=containers.ENGINE.image, MCOMP_BASE=containers.ENGINE.base)
-        done = subprocess.run([os.path.join(TOP, "docker", "try")], env=environment, capture_output=True, text=True, timeout=4 * PATIENCE_S, check=False)
-        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-        for text in ("3 of 3 nodes up", ".mcsnap", "it is the same", "taking everything down"):
-            self.assertIn(text, done.stdout)
-        self.assertEqual(docker("ps", "--all", "--quiet", "--filter", "name=mcomp-try-"), "")
-        self.assertEqual(docker("volume", "ls", "--quiet", "--filter", "name=mcomp-try-"), "")

@@ -1,35 +1,45 @@
 # SPDX-License-Identifier: Apache-2.0
 """Upgrades containers of 0.8 without TLS by the steps of docs/run/upgrade.md."""
 
+import os
+import pathlib
+import shutil
+import tempfile
+import unittest
+
+import built
 import cluster as containers
 from cluster import MIB, docker, inspect
 from lib import releases
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from project import Project
-from test_projects import OldImageCase
 
 KEY = "trusted_network = true\n"
 ADDRESSES = [(64 * node + 32) * MIB for node in range(3)]
 
 
-class Upgrade(OldImageCase):
-    release = releases.COMMITS["0.8"]
+class Upgrade(unittest.TestCase):
+    old_image: str
 
-    def write(self, project: Project, service: str) -> None:
-        for address in ADDRESSES:
-            project.mcomp("write", address, "--text", "kept", service=service)
-
-    def check_upgraded(self, project: Project, service: str) -> None:
-        found = [project.mcomp("read", "--raw", address, 4, service=service) for address in ADDRESSES]
-        self.assertEqual(found, ["kept"] * 3)
-        self.assertEqual(inspect(project.container(service))["Image"], inspect(containers.ENGINE.image)["Id"])
+    @classmethod
+    def setUpClass(cls) -> None:
+        if not built.can_run_there():
+            raise unittest.SkipTest("programs that are built here do not run in the image")
+        cls.old_image = f"mcomp-test:{os.getpid()}-released"
+        with tempfile.TemporaryDirectory(prefix="mcomp-image-") as context:
+            for build in (releases.command_line, releases.server, releases.snapshot_process):
+                shutil.copy(build(releases.COMMITS["0.8"]), context)
+            pathlib.Path(context, "Dockerfile").write_text(f"FROM {containers.ENGINE.image}\nCOPY mcomp* /usr/bin/\n")
+            docker("build", "--tag", cls.old_image, context, env=dict(os.environ, DOCKER_BUILDKIT="0"))
+        cls.addClassCleanup(docker, "rmi", cls.old_image, check=False)
 
     def test_cluster_of_0_8(self) -> None:
-        with self.create("cluster") as project:
+        with Project("cluster") as project:
             project.edit("mcomp.cfg", "^trusted_network.*", 'defaults = "0.8"')
             project.environment["MCOMP_IMAGE"] = self.old_image
             project.up()
-            self.write(project, "node-0")
+            for address in ADDRESSES:
+                project.mcomp("write", address, "--text", "kept")
 
             project.environment["MCOMP_IMAGE"] = containers.ENGINE.image
             project.compose("up", "--detach", "--no-build", "--force-recreate", "node-0")  # one step too early
@@ -41,24 +51,9 @@ class Upgrade(OldImageCase):
             for node in range(3):
                 project.compose("up", "--detach", "--no-build", "--force-recreate", f"node-{node}")
                 project.mcomp("status", service=f"node-{node}")
-            self.check_upgraded(project, "node-2")
-
-    def test_frozen_layout_without_a_journal(self) -> None:
-        with self.create("cluster") as project:
-            project.directory = project.directory.parent
-            project.environment |= {f"MCOMP_PORT_{node}": "0" for node in range(3)}
-            project.environment |= {"COMPOSE_PROJECT_NAME": project.name, "MCOMP_BASE": containers.ENGINE.base}
-            project.environment["MCOMP_IMAGE"] = self.old_image
-            project.edit("mcomp.cfg", "^trusted_network.*", "")
-            project.compose("up", "--detach", "--no-build")
-            self.write(project, "snapd-0")
-
-            project.environment["MCOMP_IMAGE"] = containers.ENGINE.image
-            project.edit("mcomp.cfg", r"\Z", KEY)
-            for node in range(3):
-                project.compose("up", "--detach", "--no-build", "--no-deps", f"mcompd-{node}", f"snapd-{node}")
-                project.mcomp("status", service=f"mcompd-{node}")
-            self.check_upgraded(project, "mcompd-2")
+            found = [project.mcomp("read", "--raw", address, 4, service="node-2") for address in ADDRESSES]
+            self.assertEqual(found, ["kept"] * 3)
+            self.assertEqual(inspect(project.container("node-2"))["Image"], inspect(containers.ENGINE.image)["Id"])
 
     def test_data_of_a_local_grid_of_0_8(self) -> None:
         volume = docker("volume", "create")
