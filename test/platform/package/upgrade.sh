@@ -10,42 +10,76 @@ describe_installation() {
         systemctl show -p InvocationID --state=active "mcomp*.service" | sort'
 }
 
-check_refusal() { # HOST UNIT
+check_refusal() { # HOST REASON
     local before
     before=$(describe_installation "$1")
-    ! install_new "$1" || wrong "$1 was upgraded, although $2 cannot start"
-    grep -q 'trusted_network = true' log && grep -q "refuse to start $2" log || { cat log; wrong "no remedy for $2"; }
+    ! install_new "$1" || wrong "$1 was upgraded, instead of saying: $2"
+    grep -q "$2" log || { cat log; wrong "the refusal does not say: $2"; }
     [ "$(describe_installation "$1")" = "$before" ] || wrong "the refused upgrade has changed or restarted something"
 }
 
+check_single_service() {
+    [ "$(cd "$root-$1/etc/systemd/system/multi-user.target.wants" && echo mcomp*)" = mcomp.service ] || wrong "$1 has other services enabled"
+    [ "$(on "$1" systemctl list-units --plain --no-legend 'mcomp*' | awk '{ print $1, $3 }')" = "mcomp.service active" ] ||
+        wrong "$1 does not run mcomp.service alone"
+}
+
 upgrade_machine() {
-    cp "$root-$1/etc/mcomp/mcomp.cfg" before.cfg
+    cat "$root-$1"/etc/{mcomp/mcomp.cfg,default/mcomp} >before
     install_new "$1" || { cat log; wrong "$1 cannot be upgraded"; }
-    cmp before.cfg "$root-$1/etc/mcomp/mcomp.cfg" || wrong "the upgrade has changed mcomp.cfg"
+    cat "$root-$1"/etc/{mcomp/mcomp.cfg,default/mcomp} | cmp before || wrong "the upgrade has changed the settings"
+    check_single_service "$1"
 }
 
 upgrade_one_node_grid() {
     local host=10.0.0.1 override=$root-10.0.0.1/etc/systemd/system/mcompd.service.d
-    step "an upgrade is refused if an override or /etc/default/mcomp opens a grid without TLS to the network"
+    step "an upgrade is refused if it would lose an override, or open a grid without TLS to the network"
     until_true on $host mcomp dict put sessions ana old
     mkdir "$override"
-    printf '[Service]\nExecStart=\nExecStart=/usr/bin/mcompd --listen=${ADDRESS}:7100\n' >"$override/listen.conf"
-    printf 'ADDRESS=0.0.0.0\nMCOMP_LISTEN=*\n' >>"$root-$host/etc/default/mcomp"
+    printf '[Service]\nNice=1\n' >"$override/nice.conf"
+    check_refusal $host mcompd.service.d/nice.conf
+    mv "$override" "${override/mcompd/mcomp}"
+    override=${override/mcompd/mcomp}
+    printf '[Service]\nExecStart=\nExecStart=/usr/bin/mcomp run --listen=${ADDRESS}\n' >"$override/listen.conf"
+    echo ADDRESS=0.0.0.0 >>"$root-$host/etc/default/mcomp"
     on $host systemctl daemon-reload
-    check_refusal $host mcompd.service
-    rm -r "$override"
+    check_refusal $host 'trusted_network = true'
+    rm "$override/listen.conf"
     on $host systemctl daemon-reload
-    on $host mcomp-setup >/dev/null
-    check_refusal $host mcomp.service
-    on $host systemctl stop mcomp # but it is still enabled
-    check_refusal $host mcomp.service
 
-    step "a grid on loopback keeps its file and its data, also on the way back"
-    sed -i /^MCOMP_LISTEN/d "$root-$host/etc/default/mcomp"
+    step "the one-node grid moves to mcomp.service with its memory and its settings, which also survive the way back"
     upgrade_machine $host
     [ "$(on $host mcomp --timeout 4min dict get sessions ana)" = old ] || wrong "the upgrade has lost data"
     install_old $host
+    check_single_service $host
     [ "$(on $host mcomp --timeout 4min dict get sessions ana)" = old ] || wrong "going back has lost data"
+}
+
+# The client keeps a connection whose Hello lacks supports_growth, until file descriptor 7 is closed.
+check_refusal_for_old_client() {
+    step "an upgrade is refused while a client without supports_growth is connected"
+    exec 7> >(PYTHONPATH=$here/../.. exec /usr/bin/python3 -B -c '
+import pathlib, sys
+from lib.wire import Connection
+with Connection(("10.0.0.1", 7100), hello=False) as node:
+    assert node.call("hello", protocol_version=1, program="billing")["status"] == "OK"
+    pathlib.Path("connected").touch()
+    sys.stdin.read()
+pathlib.Path("connected").unlink()')
+    until_true test -e connected
+    check_refusal "$1" 'refuse these connected programs: billing on 10.0.0.9\.$'
+    exec 7>&-
+    until_true test ! -e connected
+}
+
+check_refusal_for_other_processes() {
+    step "an upgrade is refused if mcomp.service would run other processes than the separate services"
+    on "$1" systemctl disable --quiet --now mcomp-snapd-second@1
+    on "$1" systemctl enable --quiet mcompd@0
+    check_refusal "$1" 'would also run mcomp-snapd-1-second:'
+    grep -q 'would not run mcompd-0:' log || { cat log; wrong "a server would be lost"; }
+    on "$1" systemctl disable --quiet mcompd@0
+    on "$1" systemctl enable --quiet mcomp-snapd-second@1
 }
 
 # The last machine has a service for each process.
@@ -75,13 +109,17 @@ upgrade_open_grid() {
     done) &
     writer=$!
     until_true test -s acknowledged
-    check_refusal 10.0.0.1 mcomp.service
-    check_refusal 10.0.0.3 'mcomp.*d.*service'
+    check_refusal 10.0.0.1 'trusted_network = true'
+    check_refusal 10.0.0.3 'trusted_network = true'
     for host in 10.0.0.{1,2,3}; do
         echo 'trusted_network = true' >>"$root-$host/etc/mcomp/mcomp.cfg"
         case $host in
+            *.1) check_refusal_for_old_client $host ;;
             *.2) ! on $host systemctl restart mcomp 2>/dev/null || wrong "0.8 accepts the key" ;;
-            *.3) on $host systemctl kill --kill-who=main --signal=KILL mcompd-second@1 ;;
+            *.3)
+                check_refusal_for_other_processes $host
+                on $host systemctl kill --kill-who=main --signal=KILL mcompd-second@1
+                ;;
         esac
         upgrade_machine $host
         until_true on $host sh -c '! ls -l /proc/[0-9]*/exe | grep "mcomp.*deleted"' # no old program still runs
@@ -97,6 +135,8 @@ go_back() {
     step "a machine of the production grid goes back to 0.8"
     on $host sh -ec "echo 'defaults = \"0.8\"' >>/etc/mcomp/mcomp.cfg"
     install_old $host
+    on $host mcomp-setup >/dev/null
+    check_single_service $host
     wait_until_ready
     [ "$(mcomp dict get sessions ana)" = kept ] || wrong "going back has lost data"
 }
