@@ -5,7 +5,8 @@
 * each message in the tables of messages in docs/run is one that the code can print, `…` standing for what varies;
 * each NAME_IN_CAPITALS is defined somewhere in the code;
 * the value that stands behind such a name in a table of limits, `| … | value | `NAME` … |`, is its value;
-* each status of mcomp.proto stands in docs/reference/protocol.md.
+* each status of mcomp.proto stands in docs/reference/protocol.md;
+* no page or man page but docs/run/upgrade.md names an earlier version of mcomp.
 
 Prints one line for each that does not hold, and then exits with 1.
 
@@ -20,6 +21,8 @@ CODE = (".c", ".h", ".py", ".proto", ".cmake", ".txt", ".json", ".yaml")
 FRAGMENT_BYTES_MIN = 4
 FOREIGN = re.compile(r"^(SIG[A-Z]+|E[A-Z]{3,}|SO_\w+|TCP_\w+|MSG_\w+|SPDX\w*|NOTIFY_SOCKET|LISTEN_\w+|CMAKE_\w+|UTF|README|HACKING|LICENSE|TSAN_\w+|ASAN_\w+|"
                      r"KEY_PREFIX|KEY_FUNCTION|MAX_ENTRIES|IGNORE_EXCEPTIONS)$")  # the last four are settings of Django
+QUANTITY = r"(?:\s+(?:to|or)\s+[\d.]+)?\s*(?:%|×|(?:[mµn]?s|seconds?|times|[KMG]i?B)\b)"
+VERSION = re.compile(rf"(?<![\w.])v?0\.(?P<full>\d+)\.\d+(?!\.?\d)|(?<=[\s(])(?<!\| )(?<!, )(?<!\d or )0\.(?P<short>[1-9]\d?)(?!\.?\d|\w|{QUANTITY})")
 
 
 def read(path):
@@ -104,11 +107,23 @@ def check_statuses(text):
             yield f"docs/reference/protocol.md: {name} is missing"
 
 
+def check_versions():
+    """A number such as 0.4 is a version unless a unit follows it, or it is an argument or a cell of a table. With three parts, it always is."""
+    current = int(re.search(r"^project\(mcomp VERSION 0\.(\d+)", read("CMakeLists.txt"), re.M).group(1))
+    for page in sorted({"README.md", *tree(["docs"], (".md",)), *tree(["docs/man"], ("",))} - {"docs/run/upgrade.md"}):
+        text = read(page)
+        for match in VERSION.finditer(text):
+            minor = match.group("full") or match.group("short")
+            if minor and 0 < int(minor) < current:
+                yield f"{page}:{text.count(chr(10), 0, match.start()) + 1}: names version 0.{minor}, whose history belongs in CHANGELOG.md"
+
+
 def faults():
     known = definitions()
     for page in pages():
         yield from check_names(page, read(page), known)
     yield from check_messages()
+    yield from check_versions()
     yield from check_statuses(read("docs/reference/protocol.md"))
 
 

@@ -29,6 +29,9 @@ printf("cannot open %" PRIu64 "%-*s"
     " for reading", 1, 2);
 """
 SOUND = {
+    "CMakeLists.txt": "project(mcomp VERSION 0.9.0)\n",
+    "docs/man/mcomp.1": "It takes 0.1 to 0.4 s on 127.0.0.1 with mcomp 0.9.0.\n",
+    "docs/run/upgrade.md": "Upgrade from 0.8.\n",
     "README.md": "# Top\n\nSee [that](docs/run/troubleshooting.md#what-goes-wrong), [here](#top) and `docs/run/troubleshooting.md`.\n",
     "docs/run/troubleshooting.md": TROUBLESHOOTING,
     "docs/reference/protocol.md": "`STATUS_OK`\n",
@@ -100,6 +103,11 @@ class Checks(unittest.TestCase):
     def test_value_that_is_not_the_code_s(self):
         self.replace("docs/run/troubleshooting.md", "64 KiB", "65 KiB")
         self.assert_found("check_claims.py", "PIECES_MAX is (64u << 10), not 65 KiB")
+
+    def test_earlier_version(self):
+        for text in ("Servers of 0.8 differ.", "It differs before 0.8.", "Use the image mcomp:0.8.0."):
+            self.write("docs/man/mcomp.1", text)
+            self.assert_found("check_claims.py", "mcomp.1:1: names version 0.8")
 
     def test_status_that_the_page_forgets(self):
         self.replace("proto/mcomp.proto", "STATUS_OK = 1;", "STATUS_OK = 1;\n  STATUS_LATE = 2;")

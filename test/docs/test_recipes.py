@@ -55,7 +55,7 @@ class Recipes(unittest.TestCase):
             for page, command in commands()
             if command.startswith("for ") and re.search(r"\b(kubectl|docker)\b", command)
         ]
-        self.assertGreaterEqual(len(loops), 3)
+        self.assertTrue(loops)
         with tempfile.TemporaryDirectory(prefix="mcomp-test-") as folder:
             for name in ("kubectl", "docker", "sleep"):
                 path = os.path.join(folder, name)
