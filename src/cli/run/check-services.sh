@@ -57,13 +57,8 @@ parse_command() {
 # Asks the installed doctor for clients without Hello.supports_growth. A grid that it cannot ask does not stop the upgrade.
 check_clients() {
     case $("$installed" --version 2>/dev/null) in "mcomp 0."[4-8].*) ;; *) return 0 ;; esac
-    if grep -qs '^[^#]*trusted_network' "$config"; then # which that release refuses
-        copy=$(mktemp)
-        trap 'rm -f "$copy"' EXIT
-        sed 's/trusted_network[[:space:]]*=[[:space:]]*[^[:space:]]*//' "$config" >"$copy"
-    fi
-    clients=$("$installed" --config "${copy:-$config}" --json doctor 2>/dev/null |
-        sed -n '/"check": "old clients"/ { n; s/^ *"text": "[^:]*: \(.*\)",\{0,1\}$/\1/p; }')
+    clients=$("$installed" --config "$config" --json doctor 2>/dev/null | tr -d '\n' |
+        sed -En 's/.*"check": *"old clients", *"text": *"[^:]*: (([^"\\]|\\.)*)".*/\1/p')
     [ -z "$clients" ] || refuse "Nothing was changed, because the new version would refuse these connected programs: $clients." \
         "Stop them, or give them a library of mcomp 0.4 or later. A client of your own must set supports_growth in its Hello." \
         "Then repeat the upgrade."

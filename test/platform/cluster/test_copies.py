@@ -131,7 +131,9 @@ class Small(unittest.TestCase):
         """Runs last, since it withdraws the client's rights."""
         project = self.project
         anonymous = ("env", "-u", "MCOMP_CERT", "-u", "MCOMP_KEY", "mcomp", "read", "0", "1")
-        self.assertIn("mcomp cert user", run("docker", "exec", project.container("web"), *anonymous, check=False).stdout)
+        self.assertIn(
+            "mcomp cert user", run("docker", "exec", project.container("web"), *anonymous, check=False).stdout
+        )
 
         expiry = max(node["certificate_end_s"] for node in project.status())
         project.compose("run", "--rm", "-T", "init", "mcomp", "cert", "renew", "--all", "--days", "700")
