@@ -57,7 +57,8 @@ class StockProtobuf(unittest.TestCase):
 
     def test_every_operation(self):
         pb, k = self.pb, 1 << 20
-        hello = self.ask(1, hello=pb.Hello(protocol_version=1, supports_growth=True, grid=self.grid.name, segment_size=k, nodes=2, node_plus_one=2, client="stock"))
+        hello = self.ask(1, hello=pb.Hello(protocol_version=1, supports_growth=True, grid=self.grid.name, segment_size=k, nodes=2,
+                                           node_plus_one=2, client="stock"))
         self.assertEqual((hello.status, hello.hello.node, hello.WhichOneof("result")), (pb.STATUS_OK, 1, "hello"))
         written = self.ask(2**64 - 1, write=pb.Write(address=k + 3, data=b"stock protobuf"))
         self.assertEqual((written.status, written.WhichOneof("result")), (pb.STATUS_OK, "write"))
