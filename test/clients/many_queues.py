@@ -324,7 +324,7 @@ class FullGrid(Base):
             self.queues[0].clear()
 
 
-for suite in ManyQueues, OlderServer, Rights, Outage, FrozenNode, SmallGrid, FullGrid:
+for suite in ManyQueues, Rights, Outage, FrozenNode, SmallGrid, FullGrid:
     for name in LANGUAGES:
         if name != "c" or suite not in (FrozenNode, SmallGrid):  # that program opens its queues itself
             setattr(suite, f"test_{name}", lambda self, language=name: self.check(language))

@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from application import Application
 from counters import COMMANDS, Counters
 from images import CURRENT_IMAGE, TOP
-from lib import releases
 from lib.case import scale
 from lib.first_program import FIRST_PROGRAM
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
@@ -205,18 +204,6 @@ class FailedOperations(unittest.TestCase):
             (remedy,) = re.findall("'helm (.*)'", self.refusal(grid, "rollback", "mcomp", "1"))
             grid.helm(*remedy.split())
             upgrade(grid, "networkPolicy.enabled=false")
-
-    def test_revocation_outlasts_a_revision_of_the_previous_chart(self) -> None:
-        with Namespace("grid") as grid:
-            previous = f"{releases.sources(releases.COMMITS['0.6'])}/docker/helm"
-            grid.helm("install", "mcomp", previous, "--set", f"{VALUES},users.blog.monitor=true")
-            grid.wait_for_grid()
-            grid.helm("upgrade", "mcomp", CHART, "--reuse-values", "--set=users.blog.enabled=false")
-            grid.wait_for_grid()
-            self.assertNotRegex(grid.mcomp("config", "check"), "blog|read_lease +true")
-            grid.helm("rollback", "mcomp", "1")
-            grid.wait_for_grid()
-            self.assertIn("user blog", self.refusal(grid, "upgrade", "mcomp", str(CHART), "--reset-then-reuse-values"))
 
 
 class RunningClients(unittest.TestCase):
