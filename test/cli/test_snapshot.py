@@ -414,17 +414,6 @@ class NoSnapshotProcess(unittest.TestCase):
             self.assertIn("snapshot process of node 0 at 127.0.0.1:", done.stderr)
             self.assertIn(text, done.stderr)
 
-    def test_an_earlier_version_advises_nobody_to_delete_data(self):
-        wrong = ('segment /mcomp.demo.0 has format version 2, this program uses version 1; to give its bytes up and start anew, '
-                 'run "mcompd --reset --config FILE --node 0", which deletes them')
-        for text in (wrong, wrong[:wrong.index("--config")]):
-            answer = encode("Response", {"id": 1, "status": 10, "message": text}, SCHEMA)
-            done = self.answer(frame(answer))
-            self.assertIn("has format version 2, this program uses version 1; restart that snapshot process", done.stderr)
-            self.assertNotIn("reset", done.stderr)
-            status = encode("Response", {"id": 1, "status": 1, "round_status": {"last_error": text}}, SCHEMA)
-            self.assertNotIn("reset", self.answer(frame(status)).stdout)
-
 
 class Actors:
     """Snapshot processes that say what a test wants: answers[node](op) gives the fields of a Response; None instead of a function: nobody listens."""

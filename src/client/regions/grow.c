@@ -217,20 +217,11 @@ enum mcomp_status region_grow_for_user(const struct region_call *call, const str
     return status;
 }
 
-/** Like try_grow(), but has the directory's node do it if possible. */
-static enum mcomp_status try_grow_anywhere(const struct region_call *call, const struct mcomp_region_info *info,
+/** Like try_grow(), but has the directory's node do it. */
+static enum mcomp_status try_grow_remotely(const struct region_call *call, const struct mcomp_region_info *info,
                                            uint64_t bytes, uint64_t deadline_ns, bool *again)
 {
     enum mcomp_status status = region_remote_grow(call, info, bytes);
-    if (status == MCOMP_UNIMPLEMENTED) {
-        struct region_directory directory;
-        status = region_load_directory(call, &directory);
-        if (status == MCOMP_OK) {
-            status = try_grow(call, &directory, info->name, bytes, again);
-            region_directory_free(&directory);
-        }
-        return status;
-    }
     *again = status == MCOMP_NOT_FOUND && clock_mono_ns() < deadline_ns; /* another region may have the name by now */
     return *again ? MCOMP_OK : status;
 }
@@ -278,7 +269,7 @@ enum mcomp_status mcomp_region_grow(struct mcomp *grid, const char *name, uint64
         status = region_read_entry(&call, name, &entry);
         if (status != MCOMP_OK || (has_migrated && entry.info.bytes >= bytes))
             break;
-        status = try_grow_anywhere(&call, &entry.info, bytes, deadline_ns, &again);
+        status = try_grow_remotely(&call, &entry.info, bytes, deadline_ns, &again);
         if (status == MCOMP_RESOURCE_EXHAUSTED) {
             status = migrate_structure(&call, &entry, bytes, deadline_ns, &again);
             has_migrated = true;

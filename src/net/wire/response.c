@@ -169,7 +169,7 @@ static bool take_result(struct wire_response *response, Mcomp__V1__Response *ful
     }
     bool plain = response->result == WIRE_OP_READ || response->result == WIRE_OP_WRITE ||
                  response->result == WIRE_OP_FETCH_ADD || response->result == WIRE_OP_COMPARE_AND_SWAP || wire_result_is_raw(response->result);
-    response->full = plain || full->result_case == MCOMP__V1__RESPONSE__RESULT__NOT_SET ? NULL : full;
+    response->full = plain || (full->result_case == MCOMP__V1__RESPONSE__RESULT__NOT_SET && !full->reason) ? NULL : full;
     return true;
 }
 

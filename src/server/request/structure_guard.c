@@ -13,7 +13,7 @@
     "create a region for raw bytes. To overwrite it on purpose, use --force, or turn off the client's protect_structures"
 #define ENLARGED_REMEDY \
     "to load a backup over it, repeat the whole load with --force, or with the client's protect_structures off"
-#define LOCK_REMEDY "a lock there would damage it. Give the lock a name, such as \"order:8\""
+#define LOCK_REMEDY "a lock there would damage it: give the lock a name, such as \"order:8\""
 
 /** The state of one check. */
 struct guard {

@@ -378,8 +378,8 @@ class Many(Hostile):
             nodes = self.open_many(grid.port(), 5000)
             welcome = self.welcomed(nodes)
             self.assertEqual(len(welcome), 4095)
-            status = status_of(first)
-            self.assertEqual((status["connections"], status["connections_refused"]), (4096, 5000 - 4095))
+            wait_until(lambda: status_of(first)["connections"] == 4096, what="the refused connections to close")
+            self.assertEqual(status_of(first)["connections_refused"], 5000 - 4095)
             for node in welcome[::500]:
                 node.sendall(request("read", 2, address=0, length=8))
                 self.assertIn(b"\0" * 8, node.recv(4096))

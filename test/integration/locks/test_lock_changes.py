@@ -170,21 +170,6 @@ class Restarts(LockTestCase):
             wait_until(lambda: grid.serves(node, second=True), what="the second process to take over")
             self.assert_order(line)
 
-    def test_lock_granted_by_release_0_2(self) -> None:
-        """Servers of release 0.2 put the id of their own segment into TakeResult.memory, and the node's other process
-        does not know it."""
-        with Pairs(nodes=3) as grid:
-            ticket = {"address": 8, "owner": os.urandom(16), "ticket": 1, "lease_ms": 30000}
-            with Connection(grid.port()) as home:
-                taken = home.call("take", **ticket)["take"]
-                grid.kill(0, signal.SIGTERM)
-            wait_until(lambda: grid.serves(0, second=True), what="the second process to take over")
-            with Connection(grid.second_port()) as second:
-                self.assertFalse(
-                    second.call("take", **ticket, value=taken["value"] + (1 << 16), memory=12345)["take"].get("taken")
-                )
-                self.assertTrue(second.call("take", **ticket, value=taken["value"], memory=12345)["take"].get("taken"))
-
     def test_two_copies_are_switched_on_and_off(self) -> None:
         with Pairs(nodes=2, start=False) as grid:
 

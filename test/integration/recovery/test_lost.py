@@ -460,21 +460,6 @@ class SomeNodesLost(MemoryLossTestCase):
                 explained,
             )
 
-    def test_recovery_during_an_upgrade(self) -> None:
-        """The data that each choice would lose is also reported for nodes of release 0.1."""
-        with Grid(nodes=NODES, segment_size=K, snapd=True) as grid, FirstReleaseProxy(grid.port(2)) as old:
-            self.lose_node_1(grid)
-            with open(grid.config, encoding="utf-8") as file:
-                config = file.read()
-            with open(grid.config, "w", encoding="utf-8") as file:
-                file.write(config.replace(f":{grid.port(2)}", f":{old.server_address[1]}"))
-            explained = grid.mcomp("recover", check=False).stdout.decode()
-            self.assertIn("node 2 runs an earlier version, which does not report its snapshots", explained)
-            self.assertIn("nodes 0, 2 have their data", explained)
-            self.assertIn("lost on nodes 0, 2, too: 2 pages, 8 KiB", explained)
-            self.assertIn(b"3 of 3 nodes serve", grid.mcomp("recover", "--yes", "snapshot").stdout)
-            old.shutdown()
-
     def test_retention_keeps_the_last_snapshot_before_a_loss(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True, snapshot="interval = 0 keep = 2") as grid:
             kept = []

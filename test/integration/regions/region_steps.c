@@ -11,6 +11,8 @@
 #include <unistd.h>
 
 #include "client/handle.h"
+#include "client/regions/directory_access.h"
+#include "client/regions/policy.h"
 #include "mcomp_region.h"
 #include "mcomp_txn.h"
 
@@ -31,6 +33,21 @@ enum mcomp_status __wrap_mcomp_txn_commit(struct mcomp_txn *txn, uint32_t timeou
     return __real_mcomp_txn_commit(txn, timeout_ms, result, error);
 }
 
+/** Grows a region as the directory's node does, or drops it if `bytes` is 0. */
+static enum mcomp_status change_region(struct mcomp *grid, const char *name, uint64_t bytes, struct mcomp_error *error)
+{
+    const struct region_call call = {.grid = grid, .timeout_ms = MCOMP_NO_TIMEOUT, .error = error};
+    struct region_key key = {0};
+    struct region_entry entry;
+    enum mcomp_status status = region_read_entry(&call, name, &entry);
+    if (status != MCOMP_OK)
+        return status;
+    memcpy(key.name, entry.info.name, sizeof key.name);
+    key.id = entry.info.id;
+    key.created_ns = entry.info.created_ns;
+    return bytes ? region_grow_for_user(&call, &key, bytes) : region_drop_for_user(&call, &key, NULL);
+}
+
 int main(int argc, char **argv)
 {
     struct mcomp *grid;
@@ -44,10 +61,8 @@ int main(int argc, char **argv)
         grid->follows_server = true; /* so that this process runs the transactions */
         if (strcmp(argv[3], "create") == 0)
             status = mcomp_region_create(grid, argv[4], bytes, NULL, NULL, MCOMP_NO_TIMEOUT, &error);
-        else if (strcmp(argv[3], "grow") == 0)
-            status = mcomp_region_grow(grid, argv[4], bytes, MCOMP_NO_TIMEOUT, &error);
         else
-            status = mcomp_region_drop(grid, argv[4], MCOMP_NO_TIMEOUT, &error);
+            status = change_region(grid, argv[4], strcmp(argv[3], "grow") == 0 ? bytes : 0, &error);
         mcomp_close(grid);
     }
     if (status != MCOMP_OK)
