@@ -60,7 +60,7 @@ struct mcomp_region_options {
     uint32_t node;
     int in_place; /* 1: name the existing data at address `at`, which is preserved even when the region is dropped */
     uint64_t at;
-    /* 1: open an existing region with the same name, size, type and shape, instead of failing with ALREADY_EXISTS */
+    /* 1: if the name is taken, open that region, provided that it has this size, type and shape or grew from them */
     int or_open;
     /* numpy element type of an array: "<f8", "f8" or "float64". `bytes` must then be 0 or the array's size */
     const char *type;

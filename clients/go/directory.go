@@ -150,13 +150,22 @@ var numberNames = map[string]string{
 var (
 	typeParts = regexp.MustCompile(`^([<>=|]?)(.*)$`)
 	timeType  = regexp.MustCompile(`^(?:(datetime64|M8)|timedelta64|m8)(.*)$`)
+	// numpyType matches the types that numpy has. The directory's format also allows others, such as "<f1".
+	numpyType = regexp.MustCompile(`^[<>|](?:b1|[iu][1248]|f(?:[248]|16)|c(?:8|16|32)|[SUV]\d+|[mM]8(?:\[\d{0,9}(?:[YMWDhm]|[munpfa]?s)\])?)$`)
 )
 
-// canonicalType converts a numpy alias such as "f8", "float64" or "double" to its canonical form, "<f8". An unknown name is returned unchanged.
+func isNumpyType(name string) bool {
+	return typeBytes(name) != 0 && numpyType.MatchString(name)
+}
+
+// canonicalType converts a numpy alias such as "f8", "float64" or "double" to its canonical form, "<f8". It returns "" for an unknown name.
 func canonicalType(name string) string {
-	parts := typeParts.FindStringSubmatch(name)
-	if parts == nil || typeBytes(name) != 0 {
+	if isNumpyType(name) {
 		return name
+	}
+	parts := typeParts.FindStringSubmatch(name)
+	if parts == nil {
+		return ""
 	}
 	order, code, known := "<", parts[2], strings.HasPrefix(parts[2], "U")
 	for number, names := range numberNames {
@@ -177,8 +186,8 @@ func canonicalType(name string) string {
 	} else if parts[1] == ">" {
 		order = ">"
 	}
-	if !known || typeBytes(order+code) == 0 {
-		return name
+	if !known || !isNumpyType(order+code) {
+		return ""
 	}
 	return order + code
 }

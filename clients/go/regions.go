@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 )
 
@@ -29,7 +30,7 @@ type NewRegion struct {
 	Node      int
 	InPlace   bool // name the existing bytes at At; they are preserved, even when the region is dropped
 	At        uint64
-	OrOpen    bool // open an existing region of this name if its length, type and shape match
+	OrOpen    bool // open an existing region of this name if its length, type and shape match, or have grown from these
 }
 
 // Region opens the named region. A NotFound error suggests the closest existing name. In a secured grid, a name that the user may not use fails with
@@ -144,12 +145,24 @@ func (g *Grid) createWithAnyName(ctx context.Context, spec NewRegion) (*Region, 
 	return g.requestRegion(ctx, &spec, e)
 }
 
-// openExisting returns the region that has the name of the new entry e, if its length, type and shape match.
+// openExisting returns the region that has the name of the new entry e, if it matches e or has grown from it.
 func (g *Grid) openExisting(there, e *regionEntry) (*Region, error) {
-	if there.Length == e.Length && there.Type == e.Type && sameShape(there.Shape, e.Shape) {
-		return g.regionOf(there), nil
+	remedy := "drop"
+	if there.Type == e.Type && sameRows(there.Shape, e.Shape) {
+		if there.Length >= e.Length {
+			return g.regionOf(there), nil
+		}
+		remedy = "grow"
 	}
-	return nil, failf(AlreadyExists, "region %s exists already, with %d bytes", e.Name, there.Length).of("create region", nil, nil)
+	return nil, failf(AlreadyExists, "region %s exists already, with %s, not %s: %s it, or choose another name", e.Name, there.formatLayout(),
+		e.formatLayout(), remedy).of("create region", nil, nil)
+}
+
+func (e *regionEntry) formatLayout() string {
+	if e.Type == "" {
+		return fmt.Sprintf("%d bytes", e.Length)
+	}
+	return fmt.Sprintf("type %s and shape %v", e.Type, e.Shape)
 }
 
 // newEntry validates a region's specification and returns it as a directory entry.
@@ -160,7 +173,9 @@ func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
 		return nil, fail
 	}
 	if e.Type != "" || len(e.Shape) > 0 {
-		e.Type = canonicalType(e.Type)
+		if e.Type = canonicalType(e.Type); e.Type == "" {
+			return nil, failf(InvalidArgument, "%q is not the type of an array's elements: write it as numpy does, such as f8, uint8 or >i4", spec.Type)
+		}
 		taken := arrayBytes(e.Type, e.Shape)
 		if taken == 0 || (e.Length != 0 && e.Length != taken) {
 			return nil, failf(InvalidArgument, "an array of type %q and shape %v takes %d bytes", e.Type, e.Shape, taken)
@@ -234,13 +249,17 @@ func (g *Grid) DropRegion(ctx context.Context, name string) error {
 	return g.requestDrop(ctx, d, found, &pbDropRegion{Region: found.key()})
 }
 
-func sameShape(a, b []uint64) bool {
-	for i := range a {
-		if len(a) != len(b) || a[i] != b[i] {
+// sameRows reports whether two shapes differ at most in their first dimension.
+func sameRows(a, b []uint64) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for i := 1; i < len(a); i++ {
+		if a[i] != b[i] {
 			return false
 		}
 	}
-	return len(a) == len(b)
+	return true
 }
 
 // ---- accessing a region ----

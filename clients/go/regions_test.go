@@ -78,7 +78,7 @@ func TestRegionVectors(t *testing.T) {
 			}
 		}
 		for _, one := range c.TypeNames {
-			if got := canonicalType(one.Name); got != one.Type && (one.Type != "" || typeBytes(got) != 0) {
+			if got := canonicalType(one.Name); got != one.Type {
 				t.Errorf("type %q is %q, want %q", one.Name, got, one.Type)
 			}
 		}
@@ -173,6 +173,17 @@ func TestRegions(t *testing.T) {
 	}
 	_, err = g.GrowRegion(ctx, "prices", 1<<20)
 	refused(err, InvalidArgument, "whole rows")
+	prices, err = g.CreateRegion(ctx, NewRegion{Name: "prices", Type: "<f8", Shape: []uint64{100, 3}, OrOpen: true})
+	check(err)
+	if prices.Shape[0] != 200 {
+		t.Errorf("OrOpen returned %+v for a grown array", prices.RegionInfo)
+	}
+	_, err = g.CreateRegion(ctx, NewRegion{Name: "prices", Type: "<f8", Shape: []uint64{201, 3}, OrOpen: true})
+	refused(err, AlreadyExists, "shape [200 3], not type <f8 and shape [201 3]: grow it")
+	_, err = g.CreateRegion(ctx, NewRegion{Name: "prices", Type: "<f8", Shape: []uint64{100, 2}, OrOpen: true})
+	refused(err, AlreadyExists, "drop it")
+	_, err = g.CreateRegion(ctx, NewRegion{Name: "weights", Type: "<f1", Shape: []uint64{4}})
+	refused(err, InvalidArgument, `"<f1" is not the type`)
 	check(g.DropRegion(ctx, "jobs"))
 	left := make([]byte, 100000)
 	check(g.Read(ctx, jobs.Address, left))

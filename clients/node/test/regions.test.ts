@@ -101,8 +101,7 @@ describe("regions.json", () => {
             for (const {given, shown, stored} of vector.spellings ?? [])
                 assert.deepEqual([shownName(given), storedName(given)], [shown, stored]);
             for (const {type, bytes} of vector.types ?? []) assert.equal(`${typeBytes(type)}`, bytes, type);
-            for (const {name, type} of vector.type_names ?? [])
-                assert.equal(typeBytes(canonicalType(name)) ? canonicalType(name) : "", type, name);
+            for (const {name, type} of vector.type_names ?? []) assert.equal(canonicalType(name), type, name);
         });
     }
 });
@@ -129,6 +128,14 @@ describe("regions", () => {
             await grid.createRegion("prices", {type: "<f8", shape: [100, 3], node: 1});
             assert.deepEqual((await grid.growRegion("prices", 200 * 24)).info.shape, [200n, 3n]);
             assert.equal((await failure(grid.growRegion("prices", 4801))).status, "INVALID_ARGUMENT");
+            const reopen = (shape: number[]) => grid.createRegion("prices", {type: "<f8", shape, orOpen: true});
+            assert.deepEqual((await reopen([100, 3])).info.shape, [200n, 3n]);
+            assert.match((await failure(reopen([201, 3]))).message, /shape \[200, 3\], not .*\[201, 3\]: grow it/);
+            assert.match((await failure(reopen([100, 2]))).message, /drop it/);
+            assert.match(
+                (await failure(grid.createRegion("weights", {type: "<f1", shape: [4]}))).message,
+                /"<f1" is not the type/,
+            );
             assert.match((await failure(grid.createRegion("all", {length: grid.size}))).message, /no 2 MiB in a row/);
             await grid.dropRegion("jobs");
             assert.deepEqual(await grid.read(jobs.info.address, 100000), Buffer.alloc(100000));

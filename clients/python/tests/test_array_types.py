@@ -21,7 +21,7 @@ import numpy as np
 
 import mcomp
 import mcomp.aio
-from mcomp._data import record_types
+from mcomp._data import record_types, regions
 
 PERSON = np.dtype([("größe", "u1"), ("it's \"]", "U2"), (("title", "at"), [("x", ">f8")], (2,))], align=True)
 
@@ -89,6 +89,25 @@ class Types(unittest.TestCase):
         self.grid.drop_region("a.dtype")
         self.assertWarnsRegex(RuntimeWarning, "a.dtype is missing", self.grid.region("a").array)
         self.assertRaises(mcomp.ResourceExhausted, self.grid.create_region, "b", shape=1 << 20, dtype=PERSON)
+
+    def test_types_that_numpy_lacks_are_refused(self) -> None:
+        for dtype in "<f1", "<i3", "<c4", "<M8[days]":
+            self.assertRaises(mcomp.InvalidArgument, self.grid.create_region, "a", shape=4, dtype=dtype)
+            done = self.real.mcomp("region", "create", "a", "--type", dtype, "--shape", 4, check=False)
+            self.assertIn(b"is not the type", done.stderr)
+        for dtype in "u1", [("weight", "u1")]:
+            self.assertIn(b"astype()", self.load(to_npy(np.zeros(4, dtype)).replace(b"|u1", b"<f1")).stderr)
+        self.assertEqual(self.grid.regions(), [])
+
+    def test_a_stored_type_that_numpy_lacks_keeps_its_bytes(self) -> None:
+        with mock.patch.object(regions, "is_numpy_type", return_value=True):
+            self.grid.create_region("a", shape=4, dtype="<f1").write(0, b"1234")
+        self.real.mcomp("snapshot", "now")
+        self.grid.drop_region("a")
+        self.real.mcomp("snapshot", "restore", "--yes", "newest", "a")
+        region = self.grid.region("a")
+        self.assertEqual((region.info.dtype, region.read(0, 4)), ("<f1", b"1234"))
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "<f1, which NumPy lacks", region.array)
 
     def test_bfloat16(self) -> None:
         self.grid.create_region("a", shape=2, dtype="bfloat16").write(0, b"\xc0\x3f")

@@ -177,6 +177,25 @@ class Regions(unittest.TestCase):
             self.grid.create_region("sessions", 100, exist_ok=True).info, self.grid.region("sessions").info
         )
 
+    def test_exist_ok_opens_a_grown_region(self) -> None:
+        self.grid.create_region("table", shape=(10, 4), dtype="<f4")
+        self.grid.grow_region("table", 20 * 16)
+        self.assertEqual(
+            self.grid.create_region("table", shape=(10, 4), dtype="<f4", exist_ok=True).info.shape, (20, 4)
+        )
+        for shape, dtype, remedy in (
+            ((21, 4), "<f4", "grow"),
+            ((10, 2), "<f4", "drop"),
+            ((10, 4), "<i4", "drop"),
+            ((10,), "<f4", "drop"),
+        ):
+            with self.assertRaisesRegex(mcomp.AlreadyExists, rf"type <f4 and shape \(20, 4\), not .*: {remedy} it"):
+                self.grid.create_region("table", shape=shape, dtype=dtype, exist_ok=True)
+        self.assertRaises(mcomp.AlreadyExists, self.grid.create_region, "table", 160, exist_ok=True)
+        self.grid.create_region("bytes", 100)
+        self.grid.grow_region("bytes", 200)
+        self.assertEqual(self.grid.create_region("bytes", 100, exist_ok=True).info.length, 200)
+
     def test_invalid_new_length(self) -> None:
         self.grid.create_region("short", 64)
         for length in 0, 8, 1 << 64:

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/name.h"
+#include "base/text.h"
 #include "base/units.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
@@ -15,6 +16,7 @@
 #include "client/regions/policy.h"
 #include "client/regions/remote.h"
 #include "client/regions/strict_names.h"
+#include "core/regions/array_layout.h"
 
 #define ALIGNMENT 64u
 /* with or_open: how often a region may vanish between a refused creation and the next lookup */
@@ -45,10 +47,12 @@ static enum mcomp_status apply_array_options(struct mcomp_region_info *info, con
     uint64_t bytes;
     if (!options->type)
         return MCOMP_OK;
-    const char *type = region_type_find(options->type, info->type) ? info->type : options->type;
+    char canonical[MCOMP_REGION_TYPE_BYTES];
+    const char *type = region_type_find(options->type, canonical) ? canonical : options->type;
     enum mcomp_status status = region_array_bytes(type, options->shape, options->dimensions, &bytes, err);
     if (status != MCOMP_OK)
         return status;
+    snprintf(info->type, sizeof info->type, "%s", type);
     if (info->bytes != 0 && info->bytes != bytes)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "the array takes %" PRIu64 " bytes, and the region would have %" PRIu64 ": leave out the size",
@@ -238,22 +242,20 @@ static enum mcomp_status report_no_space(const struct create_context *context, u
 
 /* ---- creating ---- */
 
-static bool has_same_layout(const struct mcomp_region_info *a, const struct mcomp_region_info *b)
-{
-    return a->bytes == b->bytes && a->dimensions == b->dimensions && strcmp(a->type, b->type) == 0 &&
-           memcmp(a->shape, b->shape, sizeof a->shape) == 0;
-}
-
 static enum mcomp_status open_existing(const struct create_context *context, const struct region_entry *entry,
                                        struct mcomp_region **region)
 {
+    const struct mcomp_region_info *requested = &context->entry.info;
+    char has[REGION_LAYOUT_TEXT_BYTES], wants[REGION_LAYOUT_TEXT_BYTES];
     struct err err;
-    if (context->or_open && has_same_layout(&entry->info, &context->entry.info))
+    if (context->or_open && region_has_same_rows(&entry->info, requested) && entry->info.bytes >= requested->bytes)
         return region_new_handle(&context->call, entry, region);
     if (context->or_open)
-        (void)err_set(&err, MCOMP_FAILED_PRECONDITION,
-                      "region %s exists with another size, type or shape: it has %" PRIu64 " bytes%s%s",
-                      entry->info.name, entry->info.bytes, entry->info.type[0] ? " of type " : "", entry->info.type);
+        (void)err_set(
+            &err, MCOMP_FAILED_PRECONDITION,
+            "region %s exists with another size, type or shape: it has %s, not %s; %s it, or choose another name",
+            entry->info.name, region_format_layout(&entry->info, has), region_format_layout(requested, wants),
+            region_has_same_rows(&entry->info, requested) ? "grow" : "drop");
     else
         (void)err_set(&err, MCOMP_ALREADY_EXISTS, "region %s exists already: open it, or choose another name",
                       entry->info.name);
@@ -409,7 +411,12 @@ enum mcomp_status mcomp_region_create(struct mcomp *grid, const char *name, uint
     enum mcomp_status status = strict_names_check(grid, name, NAME_OF_NEW_REGION, error);
     if (status != MCOMP_OK)
         return status;
-    char stored[MCOMP_REGION_NAME_BYTES];
+    char stored[MCOMP_REGION_NAME_BYTES], type[MCOMP_REGION_TYPE_BYTES], quoted[TEXT_QUOTE_BYTES];
+    if (options && options->type && !region_type_find(options->type, type))
+        return error_set(
+            error, MCOMP_INVALID_ARGUMENT, 0, MCOMP_NO_NODE,
+            "%s is not the type of an array's elements: write it as numpy does, such as f8, uint8 or '>i4'",
+            text_quote(options->type, quoted));
     name = name_encode_if_valid(name, stored);
     return region_create_stored(grid, name, bytes, options, region, timeout_ms, error);
 }

@@ -109,7 +109,7 @@ MUST_CHECK enum mcomp_status region_store_entries(const struct region_call *call
 MUST_CHECK enum mcomp_status region_store_slots(const struct region_call *call,
                                                 const struct region_directory *directory, uint32_t slots);
 
-/** Like mcomp_region_create(), for a stored name, which is not checked for aliases. */
+/** Like mcomp_region_create(), for a stored name, which is not checked for aliases. Accepts types that numpy lacks. */
 MUST_CHECK enum mcomp_status region_create_stored(struct mcomp *grid, const char *name, uint64_t bytes,
                                                   const struct mcomp_region_options *options,
                                                   struct mcomp_region **region, uint32_t timeout_ms,

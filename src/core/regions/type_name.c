@@ -38,12 +38,33 @@ static const char *find_numeric_type(const char *name)
     return NULL;
 }
 
+/** Returns true if `text` is empty, or one of numpy's time units, such as "[ns]" or "[25s]". */
+static bool is_known_time_unit(const char *text)
+{
+    if (*text != '[')
+        return *text == 0;
+    char word[MCOMP_REGION_TYPE_BYTES + 2];
+    size_t digits = strspn(text + 1, "0123456789");
+    snprintf(word, sizeof word, " %s ", text + 1 + digits);
+    return digits <= 9 && strstr(" Y] M] W] D] h] m] s] ms] us] ns] ps] fs] as] ", word);
+}
+
+/** Returns true if numpy has this type. The directory's format also allows others, such as "<f1". */
+static bool is_known_type(const char *type)
+{
+    if (region_type_bytes(type) == 0)
+        return false;
+    if (type[1] == 'm' || type[1] == 'M')
+        return type[2] == '8' && is_known_time_unit(type + 3);
+    return strchr("SUV", type[1]) || find_numeric_type(type + 1);
+}
+
 bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES])
 {
     static const struct {
         const char *name, *code;
     } times[] = {{"datetime64", "M8"}, {"timedelta64", "m8"}, {"M8", "M8"}, {"m8", "m8"}};
-    if (region_type_bytes(name) != 0) {
+    if (is_known_type(name)) {
         snprintf(type, MCOMP_REGION_TYPE_BYTES, "%s", name);
         return true;
     }
@@ -64,5 +85,5 @@ bool region_type_find(const char *name, char type[MCOMP_REGION_TYPE_BYTES])
                      : order == '>'                    ? '>'
                                                        : '<',
                      code, unit);
-    return n > 0 && n < (int)MCOMP_REGION_TYPE_BYTES && region_type_bytes(type) != 0;
+    return n > 0 && n < (int)MCOMP_REGION_TYPE_BYTES && is_known_type(type);
 }

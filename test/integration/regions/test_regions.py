@@ -236,6 +236,16 @@ class Errors(RegionTestCase):
         self.region("create", "jobs", 64, "--if-missing")
         self.assertIn("another size", self.expect_error("create", "jobs", 65, "--if-missing"))
 
+    def test_if_missing_accepts_a_grown_array(self) -> None:
+        self.open()
+        create = ("create", "table", "--if-missing", "--type", "f4", "--shape")
+        self.region(*create, "10x4")
+        self.region("grow", "table", 20 * 16)
+        self.region(*create, "10x4")
+        self.assertIn("shape (20, 4), not type <f4 and shape (21, 4); grow it", self.expect_error(*create, "21x4"))
+        for shape in "10x2", "10", "10x4x1":
+            self.assertIn("drop it", self.expect_error(*create, shape))
+
     def test_directory_does_not_overwrite_data_at_the_end_of_the_grid(self) -> None:
         self.open()
         self.grid.mcomp("write", 2 * K - 3, "--text", "end")

@@ -17,6 +17,8 @@ export const PLAIN_FIELDS = {address: 16, length: 24, type: 48, dimensions: 72},
     EXTENDED_FIELDS = {address: 208, length: 216, type: 224, dimensions: 76};
 const HASHES_AT = 248;
 const TYPE = /^[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)$/;
+const NUMPY_TYPE =
+    /^[<>|](?:b1|[iu][1248]|f(?:[248]|16)|c(?:8|16|32)|[SUV]\d+|[mM]8(?:\[\d{0,9}(?:[YMWDhm]|[munpfa]?s)\])?)$/;
 
 export enum State {
     FREE = 0,
@@ -114,16 +116,22 @@ const TYPE_ALIASES = new Map(
     }).flatMap(([code, names]) => [code, ...names.split(" ")].map((name) => [name, code])),
 );
 
-/** Converts a NumPy alias such as "f8", "float64" or "double" to its canonical form, "<f8". Returns other strings
- *  unchanged. */
+/** Returns true if NumPy has this type string. The directory's format also allows others, such as "<f1". */
+function isNumpyType(type: string): boolean {
+    return NUMPY_TYPE.test(type) && typeBytes(type) > 0n;
+}
+
+/** Converts a NumPy alias such as "f8", "float64" or "double" to its canonical form, "<f8". Returns "" for an
+ *  unknown name. */
 export function canonicalType(name: string): string {
+    if (isNumpyType(name)) return name;
     const [, order, rest = ""] = /^([<>=|]?)(.*)$/.exec(name) ?? [],
         time = /^(?:(datetime64|M8)|timedelta64|m8)(.*)$/.exec(rest);
     const code =
         TYPE_ALIASES.get(rest) ??
         (time ? `${time[1] ? "M8" : "m8"}${time[2]}` : /^[SUV]/.test(rest) ? rest : undefined);
     const found = code && `${/^([biu]1$|[SV])/.test(code) ? "|" : order === ">" ? ">" : "<"}${code}`;
-    return !typeBytes(name) && found && typeBytes(found) ? found : name;
+    return found && isNumpyType(found) ? found : "";
 }
 
 export function arrayBytes(type: string, shape: readonly bigint[]): bigint {

@@ -43,8 +43,8 @@ export interface NewRegion {
     /** Create the region over the existing bytes at this address. They are preserved, even when the region is
      *  dropped. */
     readonly at?: Integer | undefined;
-    /** Open the region if it exists with the same length, type and shape. By default, that fails with
-     *  ALREADY_EXISTS. */
+    /** Open the region if it exists with the same length, type and shape, or has grown from them. By default, that
+     *  fails with ALREADY_EXISTS. */
     readonly orOpen?: boolean | undefined;
 }
 
@@ -63,6 +63,17 @@ function isPlacedAs({address}: Entry, {node, alignment = 1}: NewRegion, segmentS
     return (node === undefined || address / segmentSize === BigInt(node)) && address % BigInt(alignment) === 0n;
 }
 
+/** Returns true if two regions differ at most as growth changes them: in their length and first dimension. */
+function hasSameRows(a: Entry, b: Entry): boolean {
+    return (
+        a.type === b.type && a.shape.length === b.shape.length && a.shape.slice(1).join() === b.shape.slice(1).join()
+    );
+}
+
+function formatLayout({type, shape, length}: Entry): string {
+    return type ? `type ${type} and shape [${shape.join(", ")}]` : `${length} bytes`;
+}
+
 /** Validates the options of a new region, and returns them as a directory entry. */
 function buildEntry(
     grid: Grid,
@@ -71,6 +82,11 @@ function buildEntry(
 ): Entry {
     validateName(name);
     const type = canonicalType(typeName);
+    if (typeName !== "" && type === "")
+        throw fail(
+            "INVALID_ARGUMENT",
+            `${JSON.stringify(typeName)} is not the type of an array's elements: write it as NumPy does, such as f8, uint8 or >i4`,
+        );
     const sizes = shape.map((item) => toBigInt(item, "shape")),
         isArray = type !== "" || sizes.length > 0,
         shapeBytes = isArray ? arrayBytes(type, sizes) : 0n;
@@ -296,13 +312,7 @@ export class Regions {
      *  allows that. Errors: ALREADY_EXISTS. */
     private openExisting(existing: Entry, entry: Entry, spec: NewRegion): Region {
         const isOurs = existing.createdNs === entry.createdNs;
-        if (
-            isOurs ||
-            (spec.orOpen &&
-                existing.length === entry.length &&
-                existing.type === entry.type &&
-                existing.shape.join() === entry.shape.join())
-        ) {
+        if (isOurs || (spec.orOpen && hasSameRows(existing, entry) && existing.length >= entry.length)) {
             if (spec.at !== undefined && existing.address !== BigInt(spec.at))
                 throw fail(
                     "ALREADY_EXISTS",
@@ -315,7 +325,11 @@ export class Regions {
                 );
             return this.open(existing);
         }
-        throw fail("ALREADY_EXISTS", `region ${entry.name} exists already, with ${existing.length} bytes`);
+        throw fail(
+            "ALREADY_EXISTS",
+            `region ${entry.name} exists already, with ${formatLayout(existing)}, not ${formatLayout(entry)}: ` +
+                `${hasSameRows(existing, entry) ? "grow" : "drop"} it, or choose another name`,
+        );
     }
 
     /** Returns true if the region holds a dictionary, queue or log. The name alone is not enough, since a program may

@@ -16,6 +16,7 @@ from ..errors import (
     AlreadyExists,
     CompareFailed,
     DataLoss,
+    FailedPrecondition,
     InvalidArgument,
     NotFound,
     PermissionDenied,
@@ -91,7 +92,11 @@ def is_record(info: RegionInfo) -> bool:
 
 
 def element_type(info: RegionInfo) -> Any:
-    """Returns the NumPy type of a region's elements. Raises DataLoss."""
+    """Returns the NumPy type of a region's elements. Raises DataLoss or FailedPrecondition."""
+    if info.dtype and not regions.is_numpy_type(info.dtype):
+        raise FailedPrecondition(
+            f"region {info.name} has the type {info.dtype}, which NumPy lacks: use read() to get its bytes"
+        )
     if not is_record(info):
         return _parse(repr(BFLOAT16)) if info.dtype == BFLOAT16 else info.dtype or "u1"
     if info._fields is None:

@@ -84,17 +84,25 @@ def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionI
     return directory.entries[0].info, found.expected_bytes
 
 
+def _format_layout(info: RegionInfo) -> str:
+    return f"type {info.dtype} and shape {info.shape}" if info.dtype else f"{info.length} bytes"
+
+
 def find_existing(infos: Sequence[RegionInfo], spec: RegionInfo, exist_ok: bool) -> RegionInfo | None:
     """Returns the region that has the name of `spec`, or None. Raises AlreadyExists unless `exist_ok` is set and the
-    region matches."""
-    for info in infos:
-        if info.name == spec.name:
-            if exist_ok and (info.length, info.dtype, info.shape) == (spec.length, spec.dtype, spec.shape):
-                return info
-            raise AlreadyExists(
-                f"region {info.name} exists already" + (", with another size, type or shape" if exist_ok else "")
-            )
-    return None
+    region matches `spec` or has grown from it."""
+    info = next((info for info in infos if info.name == spec.name), None)
+    if info is None:
+        return None
+    if not exist_ok:
+        raise AlreadyExists(f"region {info.name} exists already")
+    has_same_rows = (info.dtype, len(info.shape), info.shape[1:]) == (spec.dtype, len(spec.shape), spec.shape[1:])
+    if has_same_rows and info.length >= spec.length:
+        return info
+    raise AlreadyExists(
+        f"region {info.name} exists already, with {_format_layout(info)}, not {_format_layout(spec)}: "
+        f"{'grow' if has_same_rows else 'drop'} it, or choose another name"
+    )
 
 
 def create(options: Options, spec: RegionInfo, node: int | None, exist_ok: bool) -> Steps[RegionInfo]:

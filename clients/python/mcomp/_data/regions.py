@@ -43,6 +43,9 @@ PART_ALIGNMENT = 64 << 10  # minimum alignment that all clients give to dictiona
 # a later part of a partitioned dictionary; the first is "dict/NAME"
 LATER_PART = re.compile(r"dict-(?:[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])/(.+)")
 TYPE = re.compile(r"[<>|](?:[biufcSV]([1-9]\d*)|U([1-9]\d*)|[mM]([1-9]\d*)(?:\[[A-Za-z0-9]+\])?)")
+NUMPY_TYPE = re.compile(
+    r"[<>|](?:b1|[iu][1248]|f(?:[248]|16)|c(?:8|16|32)|[SUV]\d+|[mM]8(?:\[\d{0,9}(?:[YMWDhm]|[munpfa]?s)\])?)"
+)
 DIRECTORY_BUSY = "other programs keep changing the region directory: create and drop regions less often"
 
 
@@ -133,6 +136,11 @@ def element_size(dtype: str) -> int:
     plain, letters, times = match.groups() if match else (None, None, None)
     found = int(plain or times or 0) or 4 * int(letters or 0)
     return found if found < 1 << 33 else 0
+
+
+def is_numpy_type(dtype: str) -> bool:
+    """Returns true if NumPy has this type string. The directory's format also allows others, such as "<f1"."""
+    return bool(element_size(dtype) and NUMPY_TYPE.fullmatch(dtype))
 
 
 def default_directory_pages(segment_size: int) -> int:
@@ -378,7 +386,7 @@ def region_spec(
     kind: str | None = None
     sizes: tuple[int, ...] = ()
     if dtype is not None or shape is not None:
-        kind = dtype if isinstance(dtype, str) and element_size(dtype) else _type_string(dtype)
+        kind = dtype if isinstance(dtype, str) and is_numpy_type(dtype) else _type_string(dtype)
         given = (shape,) if isinstance(shape, int) else tuple(shape or ())
         for one in given:
             check_whole_number(one, "each length in shape")
@@ -417,8 +425,10 @@ def _type_string(dtype: Any) -> str:
 
     if isinstance(dtype, str) and re.search(r"\d{10}", dtype):  # NumPy would truncate the size to 32 bits
         raise InvalidArgument(f"elements of {dtype!r} are too long for an array")
+    if isinstance(dtype, str) and element_size(dtype) and not is_numpy_type(dtype):
+        raise InvalidArgument(f"NumPy has no type {dtype!r}: use one such as 'f8', 'uint8' or '>i4'")
     found = np.dtype(float if dtype is None else dtype)
-    if found.names or not element_size(found.str):
+    if found.names or not is_numpy_type(found.str):
         raise InvalidArgument(
             f"a region cannot name the type {found}: keep its bytes in a region, and read them as grid.array(region.address, ...)"
         )
