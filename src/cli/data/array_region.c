@@ -33,11 +33,25 @@ static void strip_aligned_suffix(char *fields)
         bracket[1] = 0;
 }
 
-enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info,
-                                    struct npy_array *array)
+enum cli_exit array_region_read_fields(const struct cli *cli, struct mcomp *grid, const char *name,
+                                       char fields[NPY_FIELDS_BYTES_MAX + 1])
 {
     struct mcomp_region *region;
     struct mcomp_error error;
+    memset(fields, 0, NPY_FIELDS_BYTES_MAX + 1);
+    enum mcomp_status status = open_fields(cli, grid, name, &region, &error);
+    if (status == MCOMP_OK) {
+        if (array_region_lists_fields(mcomp_region_info(region)))
+            status =
+                mcomp_region_read(region, 0, fields, mcomp_region_info(region)->bytes, cli_timeout_ms(cli), &error);
+        mcomp_region_close(region);
+    }
+    return status == MCOMP_OK || status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info,
+                                    struct npy_array *array)
+{
     if (!info->type[0])
         return cli_quit(cli, CLI_FAILED,
                         "region %s has no type and shape: use another region, or omit --npy to copy bytes", info->name);
@@ -47,15 +61,9 @@ enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, c
     array->dimensions = info->dimensions;
     if (strncmp(info->type, NPY_RECORD_PREFIX, 2) != 0)
         return CLI_DONE;
-    enum mcomp_status status = open_fields(cli, grid, info->name, &region, &error);
-    if (status == MCOMP_OK) {
-        if (array_region_lists_fields(mcomp_region_info(region)))
-            status = mcomp_region_read(region, 0, array->fields, mcomp_region_info(region)->bytes, cli_timeout_ms(cli),
-                                       &error);
-        mcomp_region_close(region);
-    }
-    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
-        return cli_fail(cli, &error, false);
+    enum cli_exit code = array_region_read_fields(cli, grid, info->name, array->fields);
+    if (code != CLI_DONE)
+        return code;
     strip_aligned_suffix(array->fields);
     if (npy_record_bytes(array->fields) != region_type_bytes(info->type))
         return cli_quit(cli, CLI_FAILED,

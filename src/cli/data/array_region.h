@@ -13,6 +13,10 @@
 /** Distinguishes a list of fields from a user's region that happens to have its name. */
 bool array_region_lists_fields(const struct mcomp_region_info *info);
 
+/** Reads the list of fields of array `name` as it is stored. Sets `fields` to "" if there is none. */
+MUST_CHECK enum cli_exit array_region_read_fields(const struct cli *cli, struct mcomp *grid, const char *name,
+                                                  char fields[NPY_FIELDS_BYTES_MAX + 1]);
+
 /** Gets the type, fields and shape of a region. Fails if it holds no array. */
 MUST_CHECK enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid,
                                                const struct mcomp_region_info *info, struct npy_array *array);

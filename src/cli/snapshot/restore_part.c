@@ -18,6 +18,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "cli/structures/overrun.h"
 #include "client/regions/directory_access.h"
+#include "core/regions/array_layout.h"
 #include "core/structures/dict_layout.h"
 
 static bool starts_with(const char *text, const char *prefix)
@@ -25,40 +26,97 @@ static bool starts_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* ---- regions that were dropped ---- */
+/* ---- preparing the target ---- */
+
+/** What must be created before a region's bytes can be restored. */
+enum missing { MISSING_NOTHING, MISSING_FIELDS, MISSING_REGION };
 
 static bool is_queue_or_log(const struct mcomp_region_info *info)
 {
     return starts_with(info->name, REGION_JOBS_PREFIX) || starts_with(info->name, REGION_LOG_PREFIX);
 }
 
-/** Sets *dropped if the region no longer exists. Fails if the live region is too small, or holds a queue or log that
- *  raw bytes would overwrite. */
-static enum cli_exit check_live_region(const struct cli *cli, const struct restore_part *part,
-                                       const struct mcomp_region_info *info, bool *dropped)
+/** Finds the snapshot's list of fields for an array of records. Returns false if there is none. */
+static bool find_fields(const struct restore_part *part, const struct mcomp_region_info *array,
+                        struct mcomp_region_info *fields)
 {
-    struct mcomp_region *region = NULL;
+    char name[FIELDS_NAME_BYTES];
+    struct err ignored;
+    snprintf(name, sizeof name, "%s" FIELDS_SUFFIX, array->name);
+    return starts_with(array->type, NPY_RECORD_PREFIX) &&
+           place_find_snapshot_region(part->reader, name, fields, &ignored) == MCOMP_OK &&
+           array_region_lists_fields(fields);
+}
+
+/** Refuses a live array of records whose fields differ from the snapshot's. Sets *missing if it has lost them. */
+static enum cli_exit check_fields(const struct cli *cli, const struct restore_part *part,
+                                  const struct mcomp_region_info *info, enum missing *missing)
+{
+    static char live[NPY_FIELDS_BYTES_MAX + 1], saved[NPY_FIELDS_BYTES_MAX + 1];
+    struct mcomp_region_info fields;
+    struct err err;
+    enum cli_exit code = array_region_read_fields(cli, part->grid, info->name, live);
+    if (code != CLI_DONE)
+        return code;
+    if (!live[0]) {
+        *missing = MISSING_FIELDS;
+        return CLI_DONE;
+    }
+    memset(saved, 0, sizeof saved);
+    if (find_fields(part, info, &fields) &&
+        snapshot_reader_read(part->reader, fields.address, fields.bytes, saved, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    if (strcmp(live, saved) != 0)
+        return cli_quit(cli, CLI_FAILED,
+                        "the records of region %s have other fields now than in the snapshot; nothing was changed: "
+                        "run 'mcomp region drop %s' first",
+                        info->name, info->name);
+    return CLI_DONE;
+}
+
+/** Refuses a live region whose type or shape differs from the snapshot's. If the user gave a length, the number of rows
+ *  may differ. */
+static enum cli_exit check_layout(const struct cli *cli, const struct restore_part *part,
+                                  const struct mcomp_region_info *info, const struct mcomp_region_info *live)
+{
+    char now[REGION_LAYOUT_TEXT_BYTES], then[REGION_LAYOUT_TEXT_BYTES], remedy[64] = "";
+    if (region_has_same_rows(live, info)) {
+        if (live->bytes == info->bytes || part->length != ARG_ALL)
+            return CLI_DONE;
+        if (live->bytes < info->bytes)
+            snprintf(remedy, sizeof remedy, ", grow it to %" PRIu64 " bytes, or give a length", info->bytes);
+        else
+            snprintf(remedy, sizeof remedy, ", or keep the rest by giving the length %" PRIu64,
+                     info->bytes - part->location.address);
+    }
+    return cli_quit(cli, CLI_FAILED,
+                    "region %s has %s now, and had %s; nothing was changed: run 'mcomp region drop %s' first%s",
+                    info->name, region_format_layout(live, now), region_format_layout(info, then), info->name, remedy);
+}
+
+/** Fails if the snapshot's bytes would not turn the live region into `info`, or would overwrite a queue or log. */
+static enum cli_exit check_live_region(const struct cli *cli, const struct restore_part *part,
+                                       const struct mcomp_region_info *info, enum missing *missing)
+{
+    struct mcomp_region *region;
     struct live_region live = {.header_status = MCOMP_NOT_FOUND};
     struct mcomp_error error;
     enum mcomp_status status = mcomp_region_open(part->grid, info->name, &region, cli_timeout_ms(cli), &error);
-    uint64_t live_bytes = status == MCOMP_OK ? mcomp_region_info(region)->bytes : 0;
-    mcomp_region_close(region);
-    *dropped = status == MCOMP_NOT_FOUND;
+    *missing = status == MCOMP_NOT_FOUND ? MISSING_REGION : MISSING_NOTHING;
     if (status != MCOMP_OK)
-        return *dropped ? CLI_DONE : cli_fail(cli, &error, false);
-    if (live_bytes < info->bytes && part->length == ARG_ALL)
-        return cli_quit(cli, CLI_FAILED,
-                        "region %s has %" PRIu64 " bytes now, and had %" PRIu64 ": run 'mcomp region grow %s %" PRIu64
-                        "' or drop it first, "
-                        "or give a length",
-                        info->name, live_bytes, info->bytes, info->name, info->bytes);
+        return status == MCOMP_NOT_FOUND ? CLI_DONE : cli_fail(cli, &error, false);
+    const struct mcomp_region_info current = *mcomp_region_info(region);
+    mcomp_region_close(region);
     enum cli_exit code = is_queue_or_log(info) ? restore_find_live(cli, part->grid, info->name, &live) : CLI_DONE;
     if (live.header_status == MCOMP_OK)
         return cli_quit(
             cli, CLI_FAILED,
             "%s holds a queue or log now, and held none in the snapshot: choose a later one, or drop the region first",
             info->name);
-    return code;
+    if (code == CLI_DONE)
+        code = check_layout(cli, part, info, &current);
+    return code == CLI_DONE && starts_with(info->type, NPY_RECORD_PREFIX) ? check_fields(cli, part, info, missing)
+                                                                          : code;
 }
 
 static enum cli_exit recreate_region(const struct cli *cli, struct mcomp *grid, const struct mcomp_region_info *info)
@@ -70,22 +128,31 @@ static enum cli_exit recreate_region(const struct cli *cli, struct mcomp *grid, 
                                                  .or_open = 1};
     struct mcomp_error error;
     enum mcomp_status status =
-        mcomp_region_create(grid, info->name, info->bytes, &options, NULL, cli_timeout_ms(cli), &error);
+        region_create_stored(grid, info->name, info->bytes, &options, NULL, cli_timeout_ms(cli), &error);
     return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
-/** Restores the list of fields that was dropped with an array of records. Does nothing for other regions. */
-static enum cli_exit restore_fields(const struct cli *cli, const struct restore_part *part, const char *array_name)
+/** Creates what the grid lacks of region `info`: first the list of fields, if it has records, and then the region. */
+static enum cli_exit recreate_missing(const struct cli *cli, const struct restore_part *part,
+                                      const struct mcomp_region_info *info, enum missing missing)
 {
-    char name[FIELDS_NAME_BYTES];
     struct mcomp_region_info fields;
-    struct err err;
-    snprintf(name, sizeof name, "%s" FIELDS_SUFFIX, array_name);
-    if (place_find_snapshot_region(part->reader, name, &fields, &err) != MCOMP_OK ||
-        !array_region_lists_fields(&fields))
-        return CLI_DONE;
-    enum cli_exit code = recreate_region(cli, part->grid, &fields);
-    return code == CLI_DONE ? restore_copy_to_region(cli, part, fields.address, fields.name, 0, fields.bytes) : code;
+    enum cli_exit code = CLI_DONE;
+    bool has_fields = find_fields(part, info, &fields);
+    if (has_fields) {
+        code = restore_verify_range(cli, part, fields.address, fields.bytes);
+        if (code == CLI_DONE)
+            code = recreate_region(cli, part->grid, &fields);
+        if (code == CLI_DONE)
+            code = restore_copy_to_region(cli, part, fields.address, fields.name, 0, fields.bytes);
+    }
+    if (code != CLI_DONE || missing != MISSING_REGION)
+        return code;
+    code = recreate_region(cli, part->grid, info);
+    if (code != CLI_DONE && has_fields)
+        (void)array_region_drop_fields(cli, part->grid, info->name);
+    /* Another client may have created the region first. */
+    return code == CLI_DONE ? check_live_region(cli, part, info, &missing) : code;
 }
 
 /** Refuses a range that has protected bytes. */
@@ -140,15 +207,13 @@ static enum cli_exit find_target(const struct cli *cli, const struct restore_par
                                  const struct mcomp_region_info *info, bool confirmed, struct arg_place *to,
                                  uint64_t length)
 {
-    bool dropped = false;
-    enum cli_exit code = info ? check_live_region(cli, part, info, &dropped) : CLI_DONE;
+    enum missing missing = MISSING_NOTHING;
+    enum cli_exit code = info ? check_live_region(cli, part, info, &missing) : CLI_DONE;
     *to = part->location;
-    if (code != CLI_DONE || (dropped && !confirmed))
+    if (code != CLI_DONE || (missing == MISSING_REGION && !confirmed))
         return code;
-    if (dropped)
-        code = restore_fields(cli, part, info->name);
-    if (dropped && code == CLI_DONE)
-        code = recreate_region(cli, part->grid, info);
+    if (missing != MISSING_NOTHING && confirmed)
+        code = recreate_missing(cli, part, info, missing);
     if (code == CLI_DONE)
         code = place_resolve(cli, part->grid, to, &length);
     if (code == CLI_DONE && !info)

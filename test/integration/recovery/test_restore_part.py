@@ -79,6 +79,98 @@ class Names(unittest.TestCase):
             self.assertEqual(grid.mcomp("snapshot", "read", "newest", "r+2", 4, "--raw").stdout, b"name")
 
 
+class ChangedLayout(unittest.TestCase):
+    grid: Grid
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.grid = cls.enterClassContext(Grid(nodes=1, segment_size="8MiB", snapd=True))
+
+    def create(self, name: str, layout: str, byte: bytes) -> None:
+        self.grid.mcomp("region", "create", name, *layout.split())
+        self.fill(name, byte)
+
+    def load_records(self, name: str, fields: str, data: bytes) -> None:
+        header = f"{{'descr': {fields}, 'fortran_order': False, 'shape': ({len(data) // 8},), }}".ljust(117).encode()
+        self.grid.mcomp("load", "--npy", "-", name, stdin=b"\x93NUMPY\1\0\x76\0" + header + b"\n" + data)
+
+    def fill(self, name: str, byte: bytes) -> None:
+        self.grid.mcomp("write", name, stdin=byte * len(self.read(name)))
+
+    def read(self, name: str) -> bytes:
+        return self.grid.mcomp("read", name, "--raw").stdout
+
+    def snapshot(self) -> None:
+        self.assertEqual(take(self.grid)["status"], "OK")
+
+    def restore(self, *part: object) -> None:
+        self.grid.mcomp("snapshot", "restore", "--yes", "newest", *part)
+
+    def assert_refused(self, reason: str, name: str, *length: int) -> None:
+        before = self.read(name)
+        done = self.grid.mcomp("snapshot", "restore", "--yes", "newest", name, *length, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn(reason, done.stderr.decode())
+        self.assertEqual(self.read(name), before)
+
+    def test_a_grown_region_needs_a_length_or_a_drop(self) -> None:
+        for name, layout, reason in (
+            ("table", "--type f4 --shape 10x4", "shape (20, 4) now, and had type <f4 and shape (10, 4)"),
+            ("bytes", "160", "320 bytes now, and had 160 bytes"),
+        ):
+            self.create(name, layout, b"o")
+            self.snapshot()
+            self.grid.mcomp("region", "grow", name, 320)
+            self.fill(name, b"n")
+            self.assert_refused(reason, name)
+            self.restore(name, 160)
+            self.assertEqual(self.read(name), b"o" * 160 + b"n" * 160)
+            self.grid.mcomp("region", "drop", name)
+            self.restore(name)
+            self.assertEqual(self.read(name), b"o" * 160)
+
+    def test_another_type_or_shape_is_refused(self) -> None:
+        self.create("a", "--type f4 --shape 10x4", b"o")
+        self.snapshot()
+        for layout in "f4 10x6", "f8 10x4", "i4 10x4", ">f4 10x4", "f4 4x10", "f4 40", "f4 10x4x1", "":
+            with self.subTest(layout):
+                self.grid.mcomp("region", "drop", "a")
+                self.create("a", "--type {} --shape {}".format(*layout.split()) if layout else "160", b"n")
+                self.assert_refused("run 'mcomp region drop a' first", "a")
+                self.assert_refused("run 'mcomp region drop a' first", "a", 16)
+        self.grid.mcomp("region", "drop", "a")
+        self.create("a", "--type f4 --shape 5x4", b"n")
+        self.assert_refused("grow it to 160 bytes", "a")
+        self.grid.mcomp("region", "grow", "a", 160)
+        self.restore("a")
+        self.assertEqual(self.read("a"), b"o" * 160)
+
+    def test_records_need_the_same_fields(self) -> None:
+        fields = "[('id', '<i4'), ('age', '<f4')]"
+        self.load_records("people", fields, b"old data")
+        self.snapshot()
+        for loses_fields in False, True:
+            self.fill("people", b"n")
+            if loses_fields:
+                self.grid.mcomp("region", "drop", "people.dtype")
+            self.restore("people")
+            self.assertEqual((self.read("people"), self.read("people.dtype")), (b"old data", fields.encode()))
+        for other in "[('age', '<f4'), ('id', '<i4')]", "[('id', '<i8')]":
+            self.grid.mcomp("region", "drop", "people")
+            self.load_records("people", other, b"new data")
+            self.assert_refused("other fields", "people")
+            self.assertEqual(self.read("people.dtype"), other.encode())
+
+    def test_records_that_do_not_fit_leave_no_fields(self) -> None:
+        self.load_records("large", "[('id', '<i8')]", bytes(5 * MIB))
+        self.snapshot()
+        self.grid.mcomp("region", "drop", "large")
+        self.grid.mcomp("region", "create", "ballast", "5MiB")
+        done = self.grid.mcomp("snapshot", "restore", "--yes", "newest", "large", check=False)
+        self.assertIn(b"in a row that are free", done.stderr)
+        self.assertNotIn(b"large.dtype", self.grid.mcomp("region", "list").stdout)
+
+
 class DroppedRegion(unittest.TestCase):
     def test_an_array_of_records_gets_its_fields_back(self) -> None:
         header = b"{'descr': [('id', '<i4'), ('age', '<i4')], 'fortran_order': False, 'shape': (1,), }".ljust(117)
