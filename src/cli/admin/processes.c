@@ -282,7 +282,8 @@ void process_survey_free(struct process_survey *survey)
 bool process_survey_explain_outage(const struct process_survey *survey, uint32_t node, struct findings *findings)
 {
     char name[PROCESS_NAME_BYTES];
-    if (node >= survey->nodes || survey->state[node][0].has_responded == survey->state[node][1].has_responded)
+    if (survey->config->copies < 2 || node >= survey->nodes ||
+        survey->state[node][0].has_responded == survey->state[node][1].has_responded)
         return false;
     bool second = survey->state[node][1].has_responded;
     const struct process_state *running = &survey->state[node][second];

@@ -86,7 +86,8 @@ bool conn_admit(struct conn *conn, const struct request *request)
             !is_from_server(conn, request) && !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
     if (conn->excess && !is_from_peer(request)) {
         atomic_fetch_add(&conn->io->server->refused, 1);
-        return close_with_error(conn, request, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
+        /* with id 0, like a refusal on accepting, which makes a client close its spare connections */
+        return close_with_error(conn, &(struct request){0}, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
     }
     if (conn->refusing && request->is_valid && !(server_operations[request->message.op].flags & OP_DURING_SHUTDOWN)) {
         conn->refusals += conn->received_ns > conn->refused_ns + REFUSAL_PAUSE_NS;

@@ -102,7 +102,9 @@ class Connections(unittest.TestCase):
         ):
             clients = [stack.enter_context(Connection(grid.port(node), tls=False)) for node in (0, 1) * FULL]
             with Connection(grid.port(1), tls=False, hello=False) as excess:
-                self.assertIn("max_connections", excess.call("hello", protocol_version=1)["message"])
+                excess.send("hello", protocol_version=1)
+                refusal = excess.receive()
+                self.assertEqual((refusal["id"], refusal["status"]), (0, "RESOURCE_EXHAUSTED"))
             response = clients[1].call("create_region", name="r", length=4096, node_plus_one=1, created_ns=1)
             self.assertEqual(response["status"], "OK", response)
 
