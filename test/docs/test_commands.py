@@ -62,6 +62,8 @@ class Commands(unittest.TestCase):
     def test_commands_of_the_pages(self):
         found, count = [], 0
         for page in [*check_claims.pages(), *check_claims.tree(["clients"], ("README.md",))]:
+            if page == "CHANGELOG.md":  # it also names commands that are gone
+                continue
             for text in shown(check_claims.read(page)):
                 for call in calls(text):
                     count += 1

@@ -37,7 +37,6 @@ enum fake_action {
     FAKE_FROZEN, /* a vote: against, since a snapshot is under way */
     FAKE_FORGET, /* forget all sessions, and then answer */
     FAKE_NOT_LAST, /* of a DECIDE about several transactions, leave the last prepared, and say so */
-    FAKE_FIRST,  /* of a DECIDE about several transactions, know only the first, as servers once did */
 };
 
 struct fake_step {

@@ -389,7 +389,7 @@ static bool transact(struct fake_answer *answer, const struct fake_node *node, e
     }
     struct txn_answer says = obey(node, action, request, &txn->id, &findings);
     uint8_t more[MULTI_RANGES_MAX];
-    uint32_t more_count = action == FAKE_FIRST ? 0 : txn->more_count;
+    uint32_t more_count = txn->more_count;
     for (uint32_t i = 0; i < more_count; i++) {
         bool left = action == FAKE_NOT_LAST && i + 1 == more_count;
         more[i] = left ? TXN_PREPARED : (uint8_t)obey(node, action, request, &txn->more[i], &findings).says;

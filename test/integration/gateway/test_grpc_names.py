@@ -104,7 +104,7 @@ class Names(GatewayCase):
             for name in (colon, stored)
         ]
         self.assert_refused(Status.INVALID_ARGUMENT, "stored spelling", shop.Transact, operations=operations)
-        self.assertEqual(shop.Increment(dictionary=colon, key="k", integer=1).integer, 1)
+        self.assertEqual(shop.Increment(dictionary=colon, key="k", integer=1).value.integer, 1)
         shop.PutJob(queue=colon, value=ONE)
         job = shop.TakeJob(queue=colon, lease_ms=3600000).job
         self.assertEqual(job.queue, colon)

@@ -146,8 +146,7 @@ static unsigned decide_together(struct mcomp_queue *queue, struct mcomp_txn **tx
         mcomp_queue_run(queue, 1);
     release_votes();
     run_all(queue);
-    if (fate->action != FAKE_FIRST) /* whose answer must come before anything is said twice */
-        fixture_slow_down(1);
+    fixture_slow_down(1);
     while (fake_server_prepared(server(0)) + fake_server_prepared(server(1)) > 0)
         mcomp_queue_run(queue, 1);
     settle_all(queue);
@@ -165,7 +164,7 @@ static unsigned decide_together(struct mcomp_queue *queue, struct mcomp_txn **tx
 /* Goal: decisions go to a node together, and each is acknowledged whatever becomes of the request in which they are. */
 static void decisions_that_are_lost_together(void **state)
 {
-    static const struct fake_step fates[] = {{FAKE_ANSWER, 1, 0}, {FAKE_NOT_LAST, 1, 0}, {FAKE_FIRST, 1000, 0}, {FAKE_DROP, 2, 0},
+    static const struct fake_step fates[] = {{FAKE_ANSWER, 1, 0}, {FAKE_NOT_LAST, 1, 0}, {FAKE_DROP, 2, 0},
                                              {FAKE_DROP_AFTER, 2, 0}, {FAKE_HALF, 1, 0}, {FAKE_IGNORE, 1, 0}, {FAKE_WRONG_KIND, 1, 0},
                                              {FAKE_TWICE, 1, 0}, {FAKE_STATUS, 2, MCOMP_UNAVAILABLE}, {FAKE_STATUS, 1, MCOMP_INTERNAL}};
     struct mcomp_queue *queue;
@@ -176,7 +175,7 @@ static void decisions_that_are_lost_together(void **state)
     begin_transfers(queue, txns);
     for (size_t i = 0; i < sizeof fates / sizeof fates[0]; i++) {
         unsigned several = decide_together(queue, txns, &fates[i]);
-        assert_true(fates[i].action == FAKE_FIRST ? several == 1 : several > 0); /* who knows only the first is told of the others one by one */
+        assert_true(several > 0);
         count++;
     }
     for (unsigned i = 0; i < TOGETHER; i++) {

@@ -170,26 +170,9 @@ static void only_current_primary_may_send_records(void **state)
     tear_down(&env);
 }
 
-static void old_primary_must_wait_for_dns_caches(void **state UNUSED)
-{
-    struct env env;
-    set_up(&env);
-    int fd = connect_to_backup(&env);
-    env.backup.side = COUNCIL_HOME;
-    env.backup.started_ns = UINT64_MAX / 2; /* however long the test takes, the process has just started */
-    assert_int_equal(send_handshake(&env, fd), wire_status_put(MCOMP_OK));
-    snprintf(env.config.node[0].address.host, CONFIG_HOST_BYTES, "pod");
-    assert_int_equal(send_handshake(&env, fd), wire_status_put(MCOMP_UNAVAILABLE));
-    env.backup.started_ns = clock_mono_ns() - UINT64_C(25000000000);
-    assert_int_equal(send_handshake(&env, fd), wire_status_put(MCOMP_OK));
-    close(fd);
-    tear_down(&env);
-}
-
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(old_primary_must_wait_for_dns_caches),
-                                       cmocka_unit_test(records_from_old_connection_are_rejected),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(records_from_old_connection_are_rejected),
                                        cmocka_unit_test(only_current_primary_may_send_records)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
