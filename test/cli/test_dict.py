@@ -30,6 +30,10 @@ class Dict(unittest.TestCase):
         self.assertEqual((done.returncode, done.stdout), (code, ""), arguments)
         self.assertIn(text, done.stderr)
 
+    def test_the_empty_name_is_refused(self) -> None:
+        for command in ("dict", "put", "", "a", "b"), ("jobs", "put", "", "a"), ("log", "append", "", "a"):
+            self.assertIn(b"the name is empty", self.grid.mcomp(*command, check=False).stderr)
+
     def test_infinite_sums_are_refused(self) -> None:
         self.output("add", "one", "credit", 2.5)
         for delta in "inf", "-inf", "nan":

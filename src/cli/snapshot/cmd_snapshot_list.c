@@ -126,7 +126,7 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
         has_abandoned |= files[i].is_abandoned;
     }
     if (has_abandoned)
-        puts("abandoned: a restore has since replaced this data, so recoveries skip the file");
+        puts("abandoned: a restore or reset has since replaced this data, so recoveries skip the file");
     if (has_differentials)
         puts("+: stored as the changes since a full file; 'mcomp snapshot fetch' gives a complete file");
     return CLI_DONE;

@@ -419,10 +419,11 @@ static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *nam
     if (status == MCOMP_OK)
         status = download_check_age(&fetcher->download, err);
     if (status == MCOMP_OK && is_newest && fetcher->download.is_abandoned)
-        status = err_set(err, MCOMP_FAILED_PRECONDITION,
-                         "%s is abandoned, because a restore has since replaced its data: take a new snapshot with "
-                         "'mcomp snapshot now', or give this name instead of 'newest'",
-                         fetcher->download.name);
+        status =
+            err_set(err, MCOMP_FAILED_PRECONDITION,
+                    "%s is abandoned, because a restore or reset has since replaced its data: take a new snapshot with "
+                    "'mcomp snapshot now', or give this name instead of 'newest'",
+                    fetcher->download.name);
     if (status == MCOMP_OK && is_newest && fetcher->download.warning[0])
         cli_message(fetcher->cli, "warning: %s", fetcher->download.warning);
     memcpy(fetcher->file->name, fetcher->download.name, sizeof fetcher->download.name);

@@ -44,6 +44,7 @@ struct entry_reader {
     int separator;          /* Column separator. */
     bool verbatim;          /* See struct entry_options. */
     bool no_header;         /* See struct entry_options. */
+    unsigned suspect_rows;  /* Rows so far, if the first has only words and the others have numbers; otherwise 0. */
     bool is_first_row;      /* The next row of a table is its first, apart from titles. */
     bool is_value_first;    /* The header puts the values before the keys. */
     bool separator_guessed; /* The separator is a guess that the first line has not confirmed yet. */

@@ -12,6 +12,8 @@
 #include "cli/structures/entry_json.h"
 #include "cli/structures/value.h"
 
+#define NUMBERS_AFTER_HEADER 2u /* rows with numbers that make a first row of words look like column names */
+
 #define ENTRY_BYTES_MAX ((size_t)100 << 20) /* Limit on an entry in the file. JSON takes up to 6 bytes for one. */
 #define END_OF_FILE (-1)
 
@@ -294,16 +296,48 @@ static enum mcomp_status read_header(struct entry_reader *reader, struct err *er
     return MCOMP_OK;
 }
 
-/** Refuses a row of column names where an entry is expected. */
-static enum mcomp_status check_is_entry(const struct entry_reader *reader, const struct row_fields *fields,
-                                        struct err *err)
+/** Returns true if the field is a usual name of a column, such as "price" or "user_id". */
+static bool is_usual_column_name(const char *field)
+{
+    static const char *const names[] = {"address", "amount",  "category", "code",  "count", "date",   "description",
+                                        "email",   "id",      "item",     "key",   "keys",  "label",  "name",
+                                        "price",   "product", "quantity", "score", "sku",   "status", "stock",
+                                        "text",    "title",   "token",    "type",  "url",   "user",   "username",
+                                        "val",     "value",   "values"};
+    const char *underscore = strrchr(field, '_');
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (is_column_name(underscore ? underscore + 1 : field, names[i]))
+            return true;
+    return false;
+}
+
+static bool has_digit(const char *field)
+{
+    return strpbrk(field, "0123456789") != NULL;
+}
+
+/** Refuses a row of column names where an entry is expected. Names in any language are recognized by the rows after
+ *  them, if those have numbers as values. */
+static enum mcomp_status check_is_entry(struct entry_reader *reader, const struct row_fields *fields, struct err *err)
 {
     const char *first = reader->text, *second = reader->text + fields->begin[1];
-    if (reader->no_header || !(are_column_names(reader, first, second) || are_column_names(reader, second, first)))
+    if (reader->no_header)
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT,
-                   "it looks like column names: %s, or use --no-header if all lines are entries",
-                   reader->is_first_row ? "add --header" : "keep them only in the first line and use --header");
+    if (are_column_names(reader, first, second) || are_column_names(reader, second, first) ||
+        (reader->is_first_row && is_usual_column_name(first) && is_usual_column_name(second)))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "it looks like column names: %s, or use --no-header if all lines are entries",
+                       reader->is_first_row ? "add --header" : "keep them only in the first line and use --header");
+    if (reader->is_first_row)
+        reader->suspect_rows = second[0] && !has_digit(first) && !has_digit(second);
+    else if (reader->suspect_rows)
+        reader->suspect_rows =
+            has_digit(second) && !second[strspn(second, "0123456789+-., ")] ? reader->suspect_rows + 1 : 0;
+    if (reader->suspect_rows > NUMBERS_AFTER_HEADER)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the values are numbers except in the first line, which looks like column names: add --header, "
+                       "or use --no-header if all lines are entries");
+    return MCOMP_OK;
 }
 
 static enum mcomp_status read_row(struct entry_reader *reader, struct mcomp_dict_entry *entry, bool *more,

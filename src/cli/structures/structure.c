@@ -66,6 +66,15 @@ static enum mcomp_status find_region(const struct cli *cli, struct mcomp *grid, 
     return status;
 }
 
+/** Returns false for commands on structures, except those that export what is stored under the empty name. */
+static bool accepts_empty_name(const char *command, const char *group)
+{
+    char region[MCOMP_REGION_NAME_BYTES];
+    snprintf(region, sizeof region, "%.*s/name", (int)strcspn(group, " "), group);
+    return !region_is_structure_name(region) || strcmp(command, "dict save") == 0 ||
+           strcmp(command, "jobs list") == 0 || strcmp(command, "log read") == 0;
+}
+
 bool structure_check_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
                             const void *settings)
 {
@@ -75,6 +84,10 @@ bool structure_check_prefix(const struct cli *cli, struct mcomp *grid, const str
     const char *name, *group = strncmp(command->name, "limiter ", sizeof "limiter") == 0 ? "dict" : command->name;
     memcpy(&name, (const char *)settings + operand->offset, sizeof name);
     size_t length = strcspn(group, " ");
+    if (name && !name[0] && !accepts_empty_name(command->name, group)) {
+        cli_message(cli, "the name is empty, and nothing was changed: check the variable that it comes from");
+        return false;
+    }
     if (!name || !region_is_structure_name(name) || strncmp(name, group, length) != 0 || name[length] != '/')
         return true;
     char doubled[MCOMP_FULL_NAME_BYTES];

@@ -77,7 +77,8 @@ const char *structure_format_summary(const struct structure *structure, char tex
 json_t *structure_json(const struct structure *structure);
 
 /** Checks whether the operand of a dict, limiter, jobs or log command is a region's name, such as dict/sessions, that
- * no structure has. Reports an error and returns false if that region exists. Otherwise only warns. */
+ * no structure has. Reports an error and returns false if that region exists. Otherwise only warns. Also
+ *  refuses the empty name. */
 MUST_CHECK bool structure_check_prefix(const struct cli *cli, struct mcomp *grid, const struct command *command,
                                        const void *settings);
 
