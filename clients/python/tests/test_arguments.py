@@ -137,6 +137,9 @@ entries.modify("cart", lambda items: items.append(1))
 grid.create_region(new, shape=2, dtype="(3,)f4")
 entries.put("key", 1, if_absent=True, if_present=True)
 entries.modify(new, lambda items: items.append(1), default=[])
+entries.modify(new, lambda count: None, default=0)
+entries.put("key", 1, if_version=None)
+entries.delete("key", if_version=None)
 """
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from .._base.units import Duration, Size
 from . import batches
 from .batches import Pairs
-from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange, is_strict_limiter
+from .dict_ops import MISSING, Allowance, DictOps, Entry, Modification, ScanRange, given_version, is_strict_limiter
 from .values import Serializer
 
 if TYPE_CHECKING:
@@ -46,18 +46,18 @@ class AsyncDictionary:
         expire: Duration | None = None,
         if_absent: bool = False,
         if_present: bool = False,
-        if_version: int | None = None,
+        if_version: int = MISSING,
         keep_expiry: bool = False,
     ) -> bool:
         """Like :meth:`mcomp.Dictionary.put`."""
         entries = self._entries
         is_busy = isinstance(key, entries.keys) and key in self._order.newest
-        if is_busy and not (if_absent or if_present or keep_expiry) and if_version is None:
+        if is_busy and not (if_absent or if_present or keep_expiry) and if_version is MISSING:
             fields = {"key": entries.key(key), "value": entries.codec.encode(value)}
             await self._order.append("dict_put", {**fields, "expire_ms": entries.resolve_expiry(expire)}, key)
             return True
         found: bool = await self._order.run(
-            entries.put(key, value, expire, if_absent, if_present, if_version, keep_expiry), key
+            entries.put(key, value, expire, if_absent, if_present, given_version(if_version), keep_expiry), key
         )
         return found
 
@@ -127,9 +127,9 @@ class AsyncDictionary:
         """Like :meth:`mcomp.Dictionary.pop`."""
         return await self._order.run(self._entries.pop(key, default), key)
 
-    async def delete(self, key: Any, *, if_version: int | None = None) -> bool:
+    async def delete(self, key: Any, *, if_version: int = MISSING) -> bool:
         """Like :meth:`mcomp.Dictionary.delete`."""
-        found: bool = await self._order.run(self._entries.remove(key, if_version), key)
+        found: bool = await self._order.run(self._entries.remove(key, given_version(if_version)), key)
         return found
 
     remove = delete

@@ -19,7 +19,7 @@ from .._txn.plan import Item, Plan, Share, compare_failed
 from .._data.retries import NO_RETRIES
 from ..errors import Error, InvalidArgument, NotFound, Outcome, StepRefused
 from .aio_dicts import AsyncDictionary
-from .dict_ops import check_version, pack_add, put_condition
+from .dict_ops import MISSING, check_version, given_version, pack_add, put_condition
 from .dicts import Dictionary
 from .layout import Layout, PartLocation
 from .parts import (
@@ -244,7 +244,7 @@ class TransactionItems(calls.Items):
         expire: Duration | None = None,
         if_absent: bool = False,
         if_present: bool = False,
-        if_version: int | None = None,
+        if_version: int = MISSING,
         keep_expiry: bool = False,
     ) -> SelfT: ...
 
@@ -267,7 +267,7 @@ class TransactionItems(calls.Items):
         expire: Duration | None = None,
         if_absent: bool = False,
         if_present: bool = False,
-        if_version: int | None = None,
+        if_version: int = MISSING,
         keep_expiry: bool = False,
     ) -> SelfT:
         entries = where._entries
@@ -275,7 +275,7 @@ class TransactionItems(calls.Items):
             "key": entries.key(key),
             "value": entries.codec.encode(value),
             "expire_ms": entries.resolve_expiry(expire),
-            **put_condition(if_absent, if_present, if_version),
+            **put_condition(if_absent, if_present, given_version(if_version)),
         }
         return self._step(
             entries, "dict_put_keep_expiry" if keep_expiry else "dict_put", fields, f"put {key!r} into {entries.name}"
@@ -326,16 +326,17 @@ class TransactionItems(calls.Items):
         self._steps.append(StepItem(part, step, f"add to {key!r} of {entries.name}", _decode_sum, None, stored))
         return self
 
-    def remove(self: SelfT, where: AnyDictionary, key: Any, *, if_version: int | None = None) -> SelfT:
+    def remove(self: SelfT, where: AnyDictionary, key: Any, *, if_version: int = MISSING) -> SelfT:
         """Remove a key from a dictionary, if it exists. ``if_version`` is a condition of the whole transaction, as in
         :meth:`check`."""
         entries = where._entries
+        version = given_version(if_version)
         # to DictRemove, 0 means any version
-        kind = "dict_remove" if if_version is None or check_version(if_version) else "dict_check"
+        kind = "dict_remove" if version is None or check_version(version) else "dict_check"
         return self._step(
             entries,
             kind,
-            {"key": entries.key(key), "if_version": if_version},
+            {"key": entries.key(key), "if_version": version},
             f"remove {key!r} from {entries.name}",
             lambda found: found.found,
         )
