@@ -183,6 +183,21 @@ func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
 	})
 }
 
+func TestUpdateKeepsUnknownFields(t *testing.T) {
+	_, g := serve(t, 1, "8MiB")
+	ctx, d := patient(t), g.Dict("d")
+	check(t, d.Put(ctx, "ana", map[string]int{"Age": 30, "Score": 7}))
+	var partial struct{ Age int }
+	if err := d.Update(ctx, "ana", &partial, func(bool) error { partial.Age++; return nil }); !errors.Is(err, InvalidArgument) {
+		t.Error(err)
+	}
+	var whole struct{ Age, Score int }
+	check(t, d.Update(ctx, "ana", &whole, func(bool) error { return nil }))
+	if whole.Age != 30 || whole.Score != 7 {
+		t.Error(whole)
+	}
+}
+
 func TestUpdate(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, d := patient(t), g.Dict("d", Expire(time.Hour))

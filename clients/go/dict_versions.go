@@ -3,7 +3,9 @@
 package mcomp
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"reflect"
 	"time"
@@ -107,6 +109,9 @@ func (d *Dict) Update(ctx context.Context, key string, into any, change func(fou
 		if found {
 			err = decodeValue("dict_get", key, entry.value, into)
 		}
+		if found && err == nil && !d.grid.config.LenientValues {
+			err = checkHasAllFields(key, entry.value, variable.Type())
+		}
 		if err == nil {
 			err = change(found)
 		}
@@ -136,4 +141,19 @@ func updatedValue(variable reflect.Value) any {
 		return pointer
 	}
 	return variable.Interface()
+}
+
+// checkHasAllFields fails if a JSON value that fits the type has a field that the type lacks.
+func checkHasAllFields(key string, value *pbValue, t reflect.Type) error {
+	text := value.GetJson()
+	if t.Kind() == reflect.Interface || !bytes.ContainsRune(text, '{') {
+		return nil
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(reflect.New(t).Interface()); err != nil {
+		return failf(InvalidArgument, "key %q: Update would delete a field that %s lacks (%v): add it, or use a map", key, t, err).of("dict_put", nil, nil)
+	}
+	return nil
 }
