@@ -202,6 +202,9 @@ describe("plug-ins", () => {
                 for await (const entry of shop.iterator()) listed.push(entry);
                 await shop.clear();
                 assert.deepEqual([listed, await shop.get("a"), await blog.get("a")], [[["a", 1]], undefined, 3]);
+                const store = newKeyvStore(grid.dict("pages"));
+                new Version({store, namespace: "shop"}).on("error", assert.ifError);
+                assert.throws(() => new Version({store, namespace: "blog"}), /a KeyvMcomp for each Keyv/);
             }
         }),
     );

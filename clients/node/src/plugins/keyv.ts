@@ -41,8 +41,7 @@ export interface KeyvMcompOptions {
 export class KeyvMcomp extends EventEmitter {
     /** Keyv offers iterator() only for the dialects on its own list. */
     opts = {dialect: "redis"};
-    /** Set by Keyv. The store adds it to each key, because Keyv's own prefix can be turned off. */
-    namespace: string | undefined = undefined; // Keyv 6 requires the property to exist
+    private ownNamespace: string | undefined;
     private readonly open: () => Promise<Dictionary>;
     private readonly breaker: Breaker | undefined;
     private readonly timeoutMs: number | undefined;
@@ -55,6 +54,20 @@ export class KeyvMcomp extends EventEmitter {
         this.timeoutMs = options.timeoutMs;
         this.open = openSource(dictionary);
         this.breaker = options.ignoreOutages ? new Breaker(this.open, outageTimeoutMs) : undefined;
+    }
+
+    /** Set by Keyv. The store adds it to each key, because Keyv's own prefix can be turned off. */
+    get namespace(): string | undefined {
+        return this.ownNamespace;
+    }
+
+    /** A second Keyv would take over the first one's store, so only Keyv's default, "keyv", can be replaced. */
+    set namespace(namespace: string | undefined) {
+        if (this.ownNamespace && this.ownNamespace !== "keyv" && namespace !== this.ownNamespace)
+            throw new TypeError(
+                `this store already serves the namespace ${this.ownNamespace}: create a KeyvMcomp for each Keyv`,
+            );
+        this.ownNamespace = namespace;
     }
 
     /** Keyv reads this from version 6 on, which is the only sign of its version that a store gets. Without
