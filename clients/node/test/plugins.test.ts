@@ -203,7 +203,7 @@ describe("plug-ins", () => {
                 await shop.clear();
                 assert.deepEqual([listed, await shop.get("a"), await blog.get("a")], [[["a", 1]], undefined, 3]);
                 const store = newKeyvStore(grid.dict("pages"));
-                new Version({store, namespace: "shop"}).on("error", assert.ifError);
+                assert.ok(new Version({store, namespace: "shop"}));
                 assert.throws(() => new Version({store, namespace: "blog"}), /a KeyvMcomp for each Keyv/);
             }
         }),

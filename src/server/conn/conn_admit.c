@@ -47,6 +47,19 @@ static bool close_with_error(struct conn *conn, const struct request *request, e
     return false;
 }
 
+/** Refuses the connection as the acceptor does: with id 0, which makes a client close its spare connections, and
+ * without counting a failed request. */
+static void refuse_excess(struct conn *conn)
+{
+    struct server *server = conn->io->server;
+    uint8_t *out = conn_reserve(conn, REPLY_SMALL_BYTES);
+    if (out)
+        conn_commit(conn, reply_put_error_for(&server->node, &conn->caller, out, &(struct wire_request){0},
+                                              MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT));
+    atomic_fetch_add(&server->refused, 1);
+    conn->state = CONN_CLOSING;
+}
+
 /** Checks that the first request on a Unix socket is a Hello with the key that the node sends over TCP. */
 static bool check_unix_key(struct conn *conn, const struct request *request)
 {
@@ -85,9 +98,8 @@ bool conn_admit(struct conn *conn, const struct request *request)
         conn->excess =
             !is_from_server(conn, request) && !tenants_evict_for(&conn->io->server->tenants, conn->caller.tenant);
     if (conn->excess && !is_from_peer(request)) {
-        atomic_fetch_add(&conn->io->server->refused, 1);
-        /* with id 0, like a refusal on accepting, which makes a client close its spare connections */
-        return close_with_error(conn, &(struct request){0}, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
+        refuse_excess(conn);
+        return false;
     }
     if (conn->refusing && request->is_valid && !(server_operations[request->message.op].flags & OP_DURING_SHUTDOWN)) {
         conn->refusals += conn->received_ns > conn->refused_ns + REFUSAL_PAUSE_NS;
