@@ -11,6 +11,7 @@ import functools
 import math
 import socket
 import ssl
+import sys
 import time
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -37,12 +38,14 @@ Request, Response = wire.MESSAGES["mcomp.snapshot.v1.Request"], wire.MESSAGES["m
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine to completion. Uses another thread if the caller already has a running event loop, as in a
-    notebook."""
+    """Runs a coroutine to completion. Leaves the thread's event loop alone, and uses another thread if that is
+    running, as in a notebook."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        return asyncio.run(coroutine)
+        if sys.version_info >= (3, 11):  # asyncio.run() would unset the thread's loop
+            with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+                return runner.run(coroutine)
     running: list[tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]]] = []
 
     async def run() -> T:
