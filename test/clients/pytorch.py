@@ -11,7 +11,6 @@ import re
 import subprocess
 import sys
 import unittest
-import warnings
 from unittest import mock
 
 VERSION = "2.16.0"
@@ -72,12 +71,14 @@ class PyTorch(unittest.TestCase):
         swapped[:] = 7
         self.assertEqual(torch.as_tensor(swapped).tolist(), [7] * 3)
 
-    def test_only_a_write_that_seems_shared_warns(self):
-        with self.assertWarnsRegex(RuntimeWarning, "the grid was not"):
-            torch.as_tensor(self.array).zero_()
-        with warnings.catch_warnings(record=True) as shown:
-            torch.tensor(self.array).zero_()
-        self.assertEqual(shown, [])
+    def test_a_short_array_is_one_index(self):
+        tokens = self.grid.create_region("tokens", shape=(2, 3), dtype="i8").array()
+        tokens[:] = [[0, 1, 2], [3, 2, 1]]
+        torch.testing.assert_close(self.expected[tokens], self.expected[tokens.read()])
+        found, expected = self.expected.clone(), self.expected.clone()
+        found[tokens] = expected[tokens.read()] = 0
+        torch.testing.assert_close(found, expected)
+        torch.testing.assert_close(torch.as_tensor(self.expected + self.array), 2 * self.expected)
 
     def test_a_dataset_may_return_views(self):
         for workers, context in ((0, None), (2, "fork"), (1, "spawn")):
@@ -87,6 +88,7 @@ class PyTorch(unittest.TestCase):
             torch.testing.assert_close(torch.cat([batch["row"] for batch in loader]), self.expected)
 
     def test_a_saved_tensor_has_the_data(self):
+        self.assertRaisesRegex(TypeError, "no data", torch.save, self.array, io.BytesIO())
         torch.save({"a": torch.tensor(self.array)}, file := io.BytesIO())
         torch.testing.assert_close(torch.load(io.BytesIO(file.getvalue()))["a"], self.expected)
 

@@ -84,7 +84,7 @@ class Arrays(unittest.TestCase):
                 record["at"]["x"] = 0.5
                 record["age"] += 1
         self.assertEqual(there.read().tobytes(), here.tobytes())
-        self.assertEqual((there[3], there[3].dtype, pickle.loads(pickle.dumps(there[3]))), (here[3], person, here[3]))
+        self.assertEqual((there[3], there[3].dtype, pickle.loads(pickle.dumps(there[3].read()))), (here[3], person, here[3]))
         there[3].copy()["age"] = 0
         there[0] = there[3]
         self.assertEqual(there[0], here[3])
@@ -157,7 +157,7 @@ class Arrays(unittest.TestCase):
             self.assertEqual((type(found), found.tolist()) if hasattr(found, "tolist") else found,
                              (type(wanted), wanted.tolist()) if hasattr(wanted, "tolist") else wanted, text)
         for text in ("a += 1", "a *= a", "a[3] += 1", "a[2:5, ::2] -= 1.5", "np.add(a, 1, out=a)", "np.negative(a, out=a, where=b > 9)",
-                     "a[0] = a[1]", "row = a[3]; row[5] = 7; a[3] = row", "for row in a: row + 1"):
+                     "a[0] = a[1]", "row = a[3].copy(); row[5] = 7; a[3] = row", "for row in a: row + 1"):
             exec(text, {"a": there, "b": here, "np": np})
             exec(text, {"a": here, "b": here.copy(), "np": np})
             self.assertEqual(there[...].tolist(), here.tolist(), text)
@@ -167,10 +167,11 @@ class Arrays(unittest.TestCase):
         made = self.grid.array(0, (4, 4), "u1")
         made[...] = 0
         for text in ("a[3][2] = 1", "a[3][2] += 1", "a[1:3][0] = 1", "a[3][1:2] = 1", "a[3][1:2] += 1", "a[3][:] = 1", "a[i][i + 1] = 1",
-                     "a[i][int(i)] = 1", "a[3].fill(1)", "a[:].T[2] = 1", "a[:].flat[5] = 1", "a[:][1:][0] = 1", "a[3].sort()"):
-            names = {"a": made, "i": 1}
+                     "a[i][int(i)] = 1", "a[3].fill(1)", "a[:].T[2] = 1", "a[:].flat[5] = 1", "a[:][1:][0] = 1", "a[3].sort()",
+                     "row = a[3]; row[2] = 1", "for row in a: row += 1", "np.ravel(a)[0] = 1"):
+            names = {"a": made, "i": 1, "np": np}
             for program in (text, f"def f(a, i):\n    {text}\nf(a, i)"):
-                with self.assertRaisesRegex(TypeError, r"a\[i, j\] = value", msg=program):
+                with self.assertRaisesRegex(ValueError, "read-only", msg=program):
                     exec(program, names)
         for text in ("x = a[3][2]", "b[0] = a[3]", "b[a[3, 2]] = 1", "b[0:4] = a[3]", "f(a[3])[1] = 1", "x = [a[3], a[2]]", "x = a[3].sum()",
                      "x = a[3].T + 1", "x = a[3] if i else 1", "b[i] += a[3][1]", "b[int(a[3][1])] = 2"):
@@ -211,8 +212,8 @@ class Arrays(unittest.TestCase):
             there[...] = here
             self.assertRaisesRegex(ValueError, "its shape", setattr, there, "shape", (40,))
             for text in ("np.array_split(a, 2)[1][:] = 0", "np.reshape(a, -1)[5] = 0", "np.transpose(a)[0] += 1", "np.add.at(np.ravel(a), [0], 1)"):
-                exec(text, {"a": there.live() if views else there, "np": np})
-                exec(text, {"a": here if views else here.copy(), "np": np})
+                exec(text, {"a": there.live(), "np": np})
+                exec(text, {"a": here, "np": np})
                 self.assertEqual(there.read().tolist(), here.tolist(), text)
             for text in ("np.random.default_rng(1).shuffle(a)", "np.random.RandomState(1).shuffle(a)", "np.copyto(src=3, dst=a)", "a.flat = 1, 2"):
                 with warnings.catch_warnings(action="ignore"):  # shuffle() distrusts all that is not a Sequence
@@ -240,15 +241,22 @@ class Arrays(unittest.TestCase):
         self.assertTrue(np.ravel(there.T).flags.writeable)  # NumPy copies, too
         for found in there.T.view("u1"), there.T.ravel("K"), np.copy(there.T), there.T.take(range(3), 1):
             self.assertEqual(b"".join([found]), bytes(there.T))
-        self.assertRaisesRegex(ValueError, r"a\.live\(\)", there.real.fill, 0)
+        there.real.fill(0)
+        self.assertFalse(there.any())
 
-    def test_only_shuffles_save_an_overwritten_row(self):
+    def test_swaps_lose_no_row(self):
         there = self.grid.array(0, (9, 1), "u1", views=True)
         there[:, 0] = range(9)
         random.Random(1).shuffle(there)
         self.assertCountEqual(there[:, 0], range(9))
+        there[:, 0] = range(9)
         there[0], there[1] = there[1], there[0]
-        self.assertEqual(there[0, 0], there[1, 0])  # as in NumPy
+        self.assertEqual(there[:2, 0].tolist(), [1, 0])
+        source, backup = there[2], there[3]
+        there[3] = source
+        source += 5
+        there[2] = backup  # this is no swap
+        self.assertEqual(there[2:4, 0].tolist(), [2, 2])
 
     def test_writes_to_single_records_are_not_lost(self):
         there, here = self.grid.array(0, (2, 2), "i4,f4", views=True), np.zeros((2, 2), "i4,f4")
@@ -300,8 +308,7 @@ class Arrays(unittest.TestCase):
                 self.assertEqual((await there[0, 0], await there[[0, 1]].sum(), await there[[0], 0]), (2, 20, [2]))
                 self.assertRaisesRegex(AttributeError, "await a", getattr, there, "cumsum")
                 for duplicate in (copy.copy, copy.deepcopy):
-                    with self.assertWarnsRegex(RuntimeWarning, "await a"):
-                        self.assertIs(duplicate(there), there)
+                    self.assertRaisesRegex(TypeError, "await a", duplicate, there)
         asyncio.run(use())
 
     def test_names_and_an_array_of_the_whole_grid_keep_out_of_each_other(self):

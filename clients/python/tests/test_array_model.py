@@ -36,7 +36,7 @@ a[key] = a[key][::-1]
 a[key] = np.squeeze(a[other])
 np.add.at(a, key, value)
 np.maximum.at(a, key, value)
-x = a[key]; x[...] = value
+x = a[key]; x = x if np.ndim(x) else x.copy(); x[...] = value
 """
 VIEWS = """
 a = a[basic]
@@ -180,6 +180,8 @@ class Model(unittest.TestCase):
         cls.enterClassContext(mock.patch.object(reductions, "AT_ONCE_BYTES", 0))
 
     def assert_same(self, found: Any, expected: Any) -> None:
+        if isinstance(expected, np.void) and isinstance(found, mcomp.GridArray):  # a record is a view
+            found = found.read()
         self.assertEqual(np.isscalar(found), np.isscalar(expected))
         found, expected = np.asarray(found), np.asarray(expected)
         self.assertEqual((found.shape, found.dtype), (expected.shape, expected.dtype))
@@ -243,15 +245,14 @@ class Model(unittest.TestCase):
             self.assertTrue(self.grid.read(start, WINDOW_BYTES) == memory, "the memory differs")
             for name in "ax":
                 self.assert_same(found[name], expected[name])
-            if not isinstance(found["a"], mcomp.GridArray):
+            if isinstance(expected["a"], np.void):
+                expected["a"], found["a"] = local, shared
+            elif not isinstance(found["a"], mcomp.GridArray):
                 if np.shares_memory(expected["a"], local) and not np.isscalar(found["a"]):
                     self.assertFalse(is_live or (found["a"].flags.writeable and expected["a"].flags.writeable))
                 expected["a"], found["a"] = local, shared
             elif not is_live and statement.startswith("a = "):
                 self.assertTrue(error or "(" not in statement, "a call has returned a view of the grid")
-                if statement in ("a = a.real", "a = a.imag"):
-                    expected["a"] = expected["a"].view()
-                    expected["a"].flags.writeable = False
 
 
 if __name__ == "__main__":

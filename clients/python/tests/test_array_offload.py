@@ -23,8 +23,7 @@ import numpy as np
 
 import mcomp
 import mcomp.aio
-from mcomp._arrays import offload_ranges, reductions
-from mcomp._arrays.base import ArrayBase
+from mcomp._arrays import reductions
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
 SEGMENT_BYTES = 1 << 20
@@ -140,8 +139,7 @@ class Offload(unittest.TestCase):
             for value in self.operands(dtype, shape):
                 with self.subTest(dtype=dtype, ufunc=ufunc, value=(value.dtype, value.shape, value.strides)):
                     local = random_values(self.rng, dtype, shape)
-                    is_copied = np.ndim(value) == 2 and not (value.shape == shape and value.flags.c_contiguous)
-                    with self.sends("update", not is_copied):
+                    with self.sends("update"):
                         expected, found = self.check(local, ufunc, lambda a, u=ufunc, v=value: u(a, v, out=a))
                     self.assertEqual(found, expected)
 
@@ -163,10 +161,11 @@ class Offload(unittest.TestCase):
         ]
         arrays = [np.arange(-2, 3).astype(name) for name in ("?", "i1", "u2", "i4", "i8", "u8", "f2", "f4", "f8")]
         arrays += [np.arange(5) << 33, np.arange(5) / 3, np.arange(4)]
-        self.enterContext(mock.patch.object(offload_ranges, "UPDATE_BYTES_MIN", 0))
         for dtype, value in itertools.product(FULL + HALVES, scalars + arrays):
             ufunc = UFUNCS[self.rng.integers(len(UFUNCS))]
-            for change in lambda a, u=ufunc, v=value: u(a, v, out=a), lambda a, u=ufunc, v=value: u.at(a, [1, 2, 1], v):
+            changes = lambda a, u=ufunc, v=value: u(a, v, out=a), lambda a, u=ufunc, v=value: u.at(a, [1, 2, 1], v)
+            numpy_rounds = dtype == "u8" and np.asarray(value).dtype.kind == "i"
+            for change in changes[:1] if numpy_rounds else changes:
                 with self.subTest(dtype=dtype, ufunc=ufunc, value=value):
                     local = random_values(self.rng, dtype, (4, 5), special=False)
                     expected, found = self.check(local, ufunc, change)
@@ -192,16 +191,10 @@ class Offload(unittest.TestCase):
             value = random_values(self.rng, local.dtype, local[key].shape)
             with self.subTest(key=key), self.sends("update", is_offloaded):
                 self.check(local, np.add, lambda target, k=key, v=value: np.add.at(target, k, v), array)
-        views = [
-            (lambda a: a.T, True),
-            (lambda a: a[::-1], True),
-            (lambda a: a[10:], True),
-            (lambda a: a[:, 1:], False),
-        ]
-        for view, is_offloaded in views:
+        for view in lambda a: a.T, lambda a: a[::-1], lambda a: a[10:], lambda a: a[:, 1:], lambda a: a[:2, ::2]:
             local = random_values(self.rng, np.dtype("f4"), (300, 100))
             value = view(random_values(self.rng, local.dtype, local.shape))
-            with self.subTest(strides=view(local).strides), self.sends("update", is_offloaded):
+            with self.subTest(strides=view(local).strides), self.sends("update"):
                 self.check(local, np.add, lambda target, f=view, v=value: operator.iadd(f(target), v))
 
     def test_a_row_with_more_operands_than_a_message_has(self):
@@ -298,53 +291,17 @@ class Offload(unittest.TestCase):
             self.assertEqual(array[address // 64, 0], 2)
 
 
-class OlderServer(unittest.TestCase):
-    """Node 0 is behind a relay, which can make it refuse the requests as version 0.7 does."""
+class Refusal(unittest.TestCase):
+    def test_a_refused_update_is_an_error(self):
+        def forward(body):
+            request = wire.decode("Request", body)
+            return wire.encode("Request", {"id": request["id"], "update": {}}) if "update" in request else body
 
-    def setUp(self):
-        self.servers = self.enterContext(real.Grid(nodes=2, segment_size="1MiB"))
-        self.refused, self.is_old, self.failover = 0, True, None
-        self.relay = self.enterContext(Relay(self.servers, self.forward))
-        self.grid = self.enterContext(mcomp.Grid(self.servers.config, timeout=PATIENCE_S))
-        self.array = self.grid.array(SEGMENT_BYTES - 80_000, 20_000, "i8", views=True)
-
-    def forward(self, body):
-        request = wire.decode("Request", body)
-        if "update" in request and self.failover:
-            with wire.Connection(self.servers.port(0)) as node:
-                if self.failover == "executed":
-                    node.call("update", **request["update"])
-            self.failover, self.is_old = None, True
-            self.relay.cut()
-        if not self.is_old or not request.keys() & {"update", "reduce"}:
-            return body
-        self.refused += 1
-        return wire.encode("Request", {"id": request["id"]})
-
-    def test_the_client_computes_until_it_reconnects(self):
-        local, rows = np.zeros(len(self.array), "i8"), np.array([1, 1, 15_000, 9_999, 10_000])
-        self.array.add_at([0], 0)
-        for target in local, self.array:
-            np.add.at(target, rows, rows)
-            np.add(target, np.arange(len(local)), out=target)
-            np.multiply(target, 3, out=target)
-        np.testing.assert_array_equal(self.array.read(), local)
-        with mock.patch.object(reductions, "AT_ONCE_BYTES", 0), mock.patch.object(ArrayBase, "_block_size", 1000):
-            self.assertEqual(self.array.sum(), local.sum())
-        self.assertEqual(self.refused, 1)
-        self.relay.cut()
-        for _ in range(2):
-            self.array.add_at([0], 1)
-        self.assertEqual((self.refused, self.array[0]), (2, 2))
-
-    def test_an_update_counts_once_if_an_older_backup_takes_over(self):
-        for expected, failover in enumerate(("executed", "lost"), 1):
-            self.is_old, self.failover = False, failover
-            self.array.add_at([5], 1)
-            self.assertEqual((self.array[5], self.failover), (expected, None))
-            self.is_old = False
-            self.relay.cut()
-            self.grid.status(0)
+        with real.Grid() as servers, Relay(servers, forward), mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
+            array = grid.array(0, 4, "i8")
+            for change in lambda: array.add_at([1], 1), lambda: np.add(array, 1, out=array):
+                self.assertRaises(mcomp.InvalidArgument, change)
+            self.assertFalse(array.read().any())
 
 
 class Regions(unittest.TestCase):

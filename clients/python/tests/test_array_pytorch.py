@@ -41,6 +41,16 @@ class Interfaces(unittest.TestCase):
             batch = table[type(samples[0])](samples, collate_fn_map=table)
         self.assertEqual([(type(row), row.tolist()) for row in batch], [(np.ndarray, [5, 6]), (np.ndarray, [0, 0])])
 
+    def test_a_batch_is_read_at_once(self):
+        table = {}
+        module = types.SimpleNamespace(default_collate_fn_map=table, collate=lambda batch, collate_fn_map: batch)
+        with mock.patch.dict(sys.modules, {"torch.utils.data._utils.collate": module}):
+            array = self.grid.region("a").array()
+            collate = table[type(array)]
+            with mock.patch.object(self.grid, "_steps_within", wraps=self.grid._steps_within) as transfer:
+                batch = collate(array.__getitems__([2, 0]), collate_fn_map=table)
+        self.assertEqual(([row.tolist() for row in batch], transfer.call_count), ([[5, 6], [1, 2]], 1))
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -107,6 +107,20 @@ class Tables(unittest.TestCase):
         self.assertEqual((self.table.sum(), self.table.argmin()), (self.table.size + 256, 256))
         self.assertLess(tracemalloc.get_traced_memory()[1], self.table.nbytes / 2)
 
+    def test_another_librarys_array_is_assigned_in_blocks(self) -> None:
+        class Source:
+            shape, dtype, largest = SHAPE, np.dtype("f4"), 0
+
+            def __getitem__(source, key: tuple[slice, ...]) -> np.ndarray:
+                block = self.table[::-1][key].read()
+                source.largest = max(source.largest, block.size)
+                return block
+
+        self.table[:] = np.arange(SHAPE[0])[:, None]
+        self.table[:] = source = Source()
+        np.testing.assert_array_equal(self.table[:, 0].read(), np.arange(SHAPE[0])[::-1])
+        self.assertLess(source.largest, self.table.size / 2)
+
     def test_masks_and_flat_slices_take_bounded_memory(self) -> None:
         array, mask = self.table[:2000].live().view("u1"), np.ones((2000, 512), bool)
         tracemalloc.start()
@@ -194,26 +208,20 @@ class Tables(unittest.TestCase):
 
     def test_dask_and_xarray_are_lazy(self) -> None:
         import dask.array
-        import xarray
 
         self.table[:10] = values = self.values[:10]
         with self.transfers_at_most(0):
-            lazy, labelled = dask.array.from_array(self.table), xarray.DataArray(self.table, dims=("row", "column"))
-            repr((lazy + 1, labelled.T, labelled.chunk(1000), labelled.to_dataset(name="table")))
+            lazy, labelled = self.table.to_dask(), self.table.to_xarray(dims=("row", "column"))
+            repr((lazy + 1, labelled.T, self.table.to_xarray(chunks=1000), labelled.to_dataset(name="table")))
         with self.transfers_at_most(10 * values.nbytes):
-            lazy = dask.array.from_array(self.table[:1000], chunks=values.shape)  # dask reads entire chunks
+            lazy = self.table[:1000].to_dask(values.shape)  # dask reads entire chunks
             np.testing.assert_array_equal(pickle.loads(pickle.dumps(lazy[:10] * 2)).compute(), values * 2)
             np.testing.assert_array_equal(labelled.isel(row=[5, 2]).values, values[[5, 2]])
             np.testing.assert_allclose(labelled[:10].mean("row").values, values.mean(0))
             labelled[:10].copy()[:] = 0
             dask.array.store(lazy[:10].rechunk((5, -1)) + 1, self.table[10:20])
             np.testing.assert_array_equal(self.table[10:20].read(), values + 1)
-        for local in (
-            dask.array.from_array(self.table[:10]).compute(),
-            labelled[:10].load().data,
-            labelled[:10].chunk().compute().data,
-            labelled[:10].to_dataset(name="table").compute()["table"].data,
-        ):
+        for local in self.table[:10].to_dask().compute(), labelled[:10].as_numpy().data.copy():
             self.assertIs(type(local), np.ndarray)
             local += 100
         labelled[0] = 5

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes to arrays arrive or cause a warning, touch only their elements, and are seen by the program that made them."""
+"""Writes to arrays arrive or raise an error, touch only their elements, and are seen by the program that made them."""
 
 from __future__ import annotations
 
 import collections
-import copy
 import itertools
 import pickle
 import unittest
@@ -37,8 +36,8 @@ class Writes(unittest.TestCase):
         region.write(0, local)
         return region.array(views=views)
 
-    def assert_like_numpy(self, local: Any, *programs: str, warning: str = "", **names: Any) -> None:
-        """Compares the array `a` and the result `x` of each program, which must give only this warning, once."""
+    def assert_like_numpy(self, local: Any, *programs: str, **names: Any) -> None:
+        """Compares the array `a` and the result `x` of each program, which must give no warning."""
         for program in programs:
             with self.subTest(program), warnings.catch_warnings(record=True, action="default") as caught:
                 found, expected = ({"np": np, "x": 0, "a": a, **names} for a in (self.share(local), local.copy()))
@@ -46,8 +45,7 @@ class Writes(unittest.TestCase):
                     exec(program, scope)
                 np.testing.assert_array_equal(found["a"].read(), expected["a"])
                 np.testing.assert_array_equal(found.pop("x"), expected["x"])
-                texts = [str(one.message) for one in caught]
-                self.assertEqual([warning in text for text in texts], [True] if warning else [], texts)
+                self.assertEqual([str(one.message) for one in caught], [])
 
     def test_other_elements_keep_concurrent_writes(self) -> None:
         even, fetch, added = np.arange(3000) % 2 == 0, ArrayBase._fetch, []
@@ -90,14 +88,6 @@ class Writes(unittest.TestCase):
         array = self.share(np.ones(4, "i8"))
         self.assertEqual([(value, array.region.fetch_add(24, 1))[0] for value in array], [1, 1, 1, 4])
 
-    def test_writes_behind_a_loop_cause_no_reads(self) -> None:
-        array = self.share(np.zeros(100, BODY))
-        before = self.grid.status(0).read.count
-        for record in array:
-            record["mass"] = record["mass"] + 1
-            self.assertEqual(record["mass"], 1)
-        self.assertLess(self.grid.status(0).read.count, before + 10)
-
     def test_records_see_own_writes(self) -> None:
         self.assert_like_numpy(
             np.zeros(3, BODY),
@@ -108,29 +98,48 @@ class Writes(unittest.TestCase):
             "fields.assign_fields_by_name(a, np.ones(3, a.dtype))",
             "fields.recursive_fill_fields(np.ones(2, a.dtype), a)",
             "a['mass'][0] = 1; x = a[1:] == a[:-1], a[1:] != a[0]",
+            "r = a[1]; a['mass'] = 2; r['mass'] = r['mass'] + 1",
+            "r = a[1]; a[1]['mass'] = 2; x = r.item()[1], r[1], len(r), list(r)[1]",
+            "r = a[1]; a['mass'] = 2; a[0] = r.copy()",
+            "for r in a:\n for s in a: s['mass'] = s['mass'] + r['mass'] + 1",
+            "a[np.array(1)]['mass'] = 2",
             fields=recfunctions,
         )
 
-    def test_records_warn_where_0_5_had_other_values(self) -> None:
-        self.assert_like_numpy(
-            np.zeros(3, BODY),
-            "r = a[1]; a['mass'] = 2; r['mass'] = r['mass'] + 1",
-            "r = a[1]; a[1]['mass'] = 2; x = r.item()[1]",
-            "r = a[1]; a[1, ...]['mass'] = 2; r['at'][0] = 1; x = r[1]",
-            "r = a[1]; a['mass'] = 2; a[0] = r.copy()",
-            "r = a[1]; a[1:]['mass'] = 2; r['at']; a[0] = r",
-            "for r in a:\n for s in a: s['mass'] = s['mass'] + r['mass'] + 1",
-            warning="shows the new values",
-        )
+    def test_records_are_swapped(self) -> None:
+        for program in "a[0], a[1] = a[1], a[0]", "first = a[0]; a[0] = a[1]; a[1] = first":
+            array = self.share(np.array([(1, 1), (2, 2)], "i4,i4"))
+            exec(program, {"a": array})
+            self.assertEqual(array.tolist(), [(2, 2), (1, 1)])
 
-    def test_overwritten_records_warn(self) -> None:
-        array = self.share(np.array([(1, 1), (2, 2)], "i4,i4"))
-        first = array[0]
-        with self.assertWarnsRegex(RuntimeWarning, "earlier values"):
-            array[0], array[1] = array[1], array[0]
-        self.assertEqual(array.tolist(), [(2, 2), (1, 1)])
-        with self.assertWarnsRegex(RuntimeWarning, "new values"):
-            self.assertEqual(first["f0"], 2)
+    def test_a_record_is_not_taken_for_a_scalar(self) -> None:
+        for dtype in "?,?", "U30,U30", "i4,f4":
+            local = np.zeros(2, dtype)
+            self.assertRaises((TypeError, ValueError), local.__setitem__, 0, self.share(local)[0])
+
+    def test_tensors_without_dimensions_are_integers(self) -> None:
+        class Tensor:
+            ndim = 0
+            __len__ = None
+
+            def __index__(self) -> int:
+                return 1
+
+            def __array__(self, *_: Any, **__: Any) -> Any:
+                return np.array(1)
+
+        programs = "a[i][1] = 5", "row = a[i]; row += 1", "row = a[np.array(1)]; row += 1"
+        self.assert_like_numpy(np.zeros((3, 2)), *programs, i=Tensor())
+
+    def test_integers_are_added_to_uint64_exactly(self) -> None:
+        array = self.share(np.full(2, 2**60, "u8"))
+        for value in 1, [1, 1], np.array([-1, -1]):
+            array.add_at([0, 1], value)
+        self.assertEqual(array.tolist(), [2**60 + 1] * 2)
+
+    def test_in_place_calls_that_could_lose_updates_are_refused(self) -> None:
+        array = self.share(np.ones((2, 2)))
+        self.assertRaisesRegex(TypeError, "in place", np.matmul, array, np.ones((2, 2)), out=array)
 
     def test_operands_of_other_libraries(self) -> None:
         import pandas
@@ -145,38 +154,42 @@ class Writes(unittest.TestCase):
             deque=collections.deque,
         )
 
-    def test_lost_writes_warn(self) -> None:
-        names = {"np": np, "copy": copy}
-        for length, (program, advice) in itertools.product(
-            (4, 100_000),
-            (
-                ("np.asarray(a)[1:].fill(0)", "edit"),
-                ("np.asarray(a)[::-1].sort()", "edit"),
-                ("copy.copy(a)", "array itself"),
-                ("copy.deepcopy([a])", "array itself"),
-            ),
-        ):
-            with self.subTest(program), warnings.catch_warnings(record=True, action="always") as caught:
-                exec(program, {"a": self.share(np.arange(length, dtype="i4")), **names})
-                self.assertEqual([advice in str(one.message) for one in caught], [True])
-        self.assert_like_numpy(
-            np.ones(4), "x = np.array(a); x += 1", "x = np.asarray(a)", "x = np.asarray(a); x += 1; a[:] = x"
-        )
+    def test_asarray_is_read_only(self) -> None:
+        array = self.share(np.arange(4))
+        for local in np.asarray(array), np.asarray(array, array.dtype), np.asarray(array.flat):
+            self.assertRaisesRegex(ValueError, "read-only", local.fill, 0)
+        self.assert_like_numpy(np.ones(4), "x = np.array(a); x += 1", "x = np.asarray(a, 'f4'); x += 1")
+
+    def test_strides_describe_the_copy(self) -> None:
+        program = "c = a[:, 0]; x = np.lib.stride_tricks.as_strided(c, (3, 2), c.strides * 2)"
+        self.assert_like_numpy(np.arange(40).reshape(20, 2), program)
+
+    def test_a_mask_gives_no_positions(self) -> None:
+        import pandas
+
+        mask = self.share(np.array([False, True]))
+        self.assertRaisesRegex(TypeError, "mask", np.asarray, mask, np.intp)
+        self.assertRaises((TypeError, IndexError), pandas.Series([1, 2]).iloc.__getitem__, mask)
 
     def test_serializer_refuses_a_reference(self) -> None:
         stored = self.grid.dict("stored", serializer=pickle)
         self.assertRaisesRegex(TypeError, "no data", stored.put, "key", [self.share(np.arange(4))])
         self.assertFalse(stored)
 
-    def test_pickle_is_no_cache_key(self) -> None:
+    def test_only_a_shared_array_is_pickled(self) -> None:
         array = self.share(np.ones(4))
-        self.assertNotEqual(pickle.dumps(array), pickle.dumps(array))
+        shared = array.shared()
+        pickle.loads(pickle.dumps(shared[1:]))[0] = 5
+        self.assertEqual(array[1], 5)
+        self.assertNotEqual(pickle.dumps(shared), pickle.dumps(shared))  # so it is no cache key
+        for refused in array, array.live(), array.to_xarray():
+            self.assertRaisesRegex(TypeError, r"a\.read\(\).*a\.shared\(\)", pickle.dumps, refused)
 
-    def test_chained_assignment_with_any_key(self) -> None:
-        names = {"a": self.share(np.ones((3, 3)), views=False), "i": 1, "b": {}}
-        for key in "i or 0", "0 if i else 1", "[0, 1, 2]", "[j for j in (0, 1)]":
-            self.assertRaisesRegex(TypeError, "a copy", exec, f"a[0][{key}] = 2", names)
-            exec(f"b[i or 0] = a[0][{key}]; b[0 if i else 1] = a[0]; b[0] = a[0], i or 0", names)
+    def test_a_new_array_has_the_regions_current_shape(self) -> None:
+        region = self.grid.create_region("growing", shape=(2, 3), dtype="u1")
+        before = region.array()
+        self.grid.grow_region("growing", 12)
+        self.assertEqual((before.shape, region.array().shape), ((2, 3), (4, 3)))
 
     def test_failed_edit_writes_nothing(self) -> None:
         array = self.share(np.ones(4))
@@ -189,9 +202,8 @@ class Writes(unittest.TestCase):
         local = np.arange(20).reshape(10, 2)
         explicit, implicit = self.share(local), self.share(local)
         explicit.shuffle(1)
-        with warnings.catch_warnings(record=True, action="always") as caught:
-            for _ in map(np.random.default_rng(1).shuffle, [implicit]):
-                self.assertIn("a.shuffle", str(caught[-1].message))
+        with warnings.catch_warnings(action="ignore"):  # shuffle() distrusts all that is not a Sequence
+            np.random.default_rng(1).shuffle(implicit)
         np.random.default_rng(1).shuffle(local)
         self.assertEqual((explicit.tolist(), implicit.tolist()), (local.tolist(),) * 2)
 
@@ -203,27 +215,22 @@ class Writes(unittest.TestCase):
         local = np.arange(24).reshape(6, 4)
         array = self.share(local)
         lazy = array.to_dask(2)
-        with mock.patch("mcomp._arrays.dask_source.warn") as warn:
-            for _ in range(2):
-                (lazy + 1).store(array)
-            np.testing.assert_array_equal(pickle.loads(pickle.dumps(lazy))[1:, [3, 0]], local[1:, [3, 0]] + 2)
-            warn.assert_not_called()
+        for _ in range(2):
+            (lazy + 1).store(array)
+        np.testing.assert_array_equal(pickle.loads(pickle.dumps(lazy))[1:, [3, 0]], local[1:, [3, 0]] + 2)
+        try:
             lazy[::-1].store(array, scheduler="sync")
-            self.assertEqual(warn.called, not np.array_equal(array, local[::-1] + 2))
+        except RuntimeError as error:
+            self.assertIn("overwritten", str(error))
+        else:
+            np.testing.assert_array_equal(array, local[::-1] + 2)
 
     def test_dask_and_xarray(self) -> None:
-        import xarray
-
         array = self.share(np.zeros((2, 2)))
-        with mock.patch("mcomp._arrays.compat.warn", side_effect=AssertionError):
-            lazy, chunked, labelled = array.to_dask(), array.to_xarray(chunks=1), array.to_xarray(dims=("x", "y"))
-            labelled.T[0] = 5
-            for local in lazy.compute(), chunked.compute().data, labelled.as_numpy().data:
-                self.assertEqual((type(local), local.tolist()), (np.ndarray, [[5, 0], [5, 0]]))
-        with warnings.catch_warnings(record=True, action="always") as caught:
-            xarray.DataArray(array).T[1] = 6
-        self.assertIn("to_xarray", str([one.message for one in caught]))
-        self.assertEqual(array.tolist(), [[5, 6], [5, 6]])
+        lazy, chunked, labelled = array.to_dask(), array.to_xarray(chunks=1), array.to_xarray(dims=("x", "y"))
+        labelled.T[0] = 5
+        for local in lazy.compute(), chunked.compute().data, labelled.as_numpy().data:
+            self.assertEqual((type(local), local.tolist()), (np.ndarray, [[5, 0], [5, 0]]))
 
 
 if __name__ == "__main__":

@@ -97,7 +97,7 @@ class Handles(unittest.TestCase):
         self.grid = self.enterContext(
             mcomp.Grid(self.real.config, timeout=PATIENCE_S, max_sessions=3, client_name="me")
         )
-        self.handles = self.grid, self.grid.array(K - 8, 2, "i8"), self.grid.transaction().add(8, 1)
+        self.handles = self.grid, self.grid.array(K - 8, 2, "i8").shared(), self.grid.transaction().add(8, 1)
         self.grid.write(0, b"together" + bytes(8))
 
     def test_in_another_process(self):

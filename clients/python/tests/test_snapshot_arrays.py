@@ -75,10 +75,18 @@ class SecureGrid(unittest.TestCase):
         self.assertIsInstance(saved, mcomp.SnapshotArray)
         for key in (..., 3000, np.s_[::-7, 5], np.s_[[13_999, 2, 10_160, 2]], np.s_[4000:8000], np.s_[:0]):
             np.testing.assert_array_equal(saved[key], self.expected[key])
-        self.assertEqual(pickle.loads(pickle.dumps(saved[9000:])).sum(), self.expected[9000:].sum())
+        self.assertEqual(pickle.loads(pickle.dumps(saved[9000:].shared())).sum(), self.expected[9000:].sum())
         self.assertEqual(self.grid.snapshot_array(self.taken.name, "people").tolist(), [("", 0), ("Ana", 40)])
         self.assertEqual(bytes(self.grid.snapshot_array(self.taken, "first")[:5]), b"bytes")
         self.assertRaisesRegex(ValueError, "read-only", saved.add_at, [0], 1)
+
+    def test_blocking_calls_keep_the_threads_event_loop(self):
+        loop = asyncio.new_event_loop()
+        self.addCleanup(loop.close)
+        self.addCleanup(asyncio.set_event_loop, None)
+        asyncio.set_event_loop(loop)
+        self.grid.snapshot_array(self.taken, "table")[0].read()
+        self.assertIs(asyncio.get_event_loop(), loop)
 
     def test_asyncio(self):
         async def use():
@@ -139,7 +147,7 @@ class SecureGrid(unittest.TestCase):
         with mock.patch.object(DaemonConnection, "send", autospec=True, side_effect=send) as sent:
             np.testing.assert_array_equal([row.read() for row in saved[:300]], self.expected[:300])
         self.assertLessEqual(sent.call_count, 3)
-        self.assertLess(len(pickle.dumps(saved)), WINDOW)
+        self.assertLess(len(pickle.dumps(saved.shared())), WINDOW)
 
     def test_another_copy_is_used(self):
         saved = self.grid.snapshot_array(self.taken, "table")

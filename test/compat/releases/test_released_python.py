@@ -21,6 +21,18 @@ UPGRADE_STEPS = [
     # These create the regions of structures themselves.
     ("test_workers", r"(self\.grid = .*\*\*self\.options)\)", r"\1, strict_names=False)"),
     ("test_regions", r'(?=\) as grid,?\s*\)?:\s+grid\.create_region\("dict/own")', ", strict_names=False"),
+    # Only shared arrays can be pickled.
+    ("test_array|test_snapshot_arrays", r"pickle\.dumps\((array|saved|saved\[9000:])\)", r"pickle.dumps(\1.shared())"),
+    ("test_array", r"pickle\.dumps\(there\[3]\)", "pickle.dumps(there[3].read())"),
+    ("test_processes", r'array\(K - 8, 2, "i8"\)', r"\g<0>.shared()"),
+    # Slices without views are read-only, and a.real is writable.
+    ("test_array", r"row = a\[3]; row\[5] = 7", "row = a[3].copy(); row[5] = 7"),
+    ("test_array", r'TypeError, (r"a\\\[i, j\\] = value"|"a copy")', 'ValueError, "read-only"'),
+    ("test_array", r"(there\.live\(\)|here) if views else (there|here\.copy\(\))", r"\1"),
+    ("test_array", r".*there\.real\.fill.*\n", ""),
+    # The nodes compute more.
+    ("test_array_offload", ", not is_copied", ""),
+    ("test_array_offload", r"(?<=a\[:, 1:], )False", "True"),
 ]
 
 

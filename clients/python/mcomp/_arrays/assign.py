@@ -18,6 +18,8 @@ from .selection import Selection, is_advanced, select_rows
 from .strided import Array, Block
 from .views import derive_view
 
+SLICEABLE_BLOCKS = 4  # read at a time from another library's array, which may unpack or compute more for each read
+
 
 def _warn_of_mask(value: Any) -> None:
     if isinstance(value, np.ndarray) and hasattr(value, "_mask") and b"\1" in value._mask.tobytes():
@@ -25,7 +27,7 @@ def _warn_of_mask(value: Any) -> None:
         warnings.warn(text, RuntimeWarning, stacklevel=6)
 
 
-def _rearrange(source: Any, operation: Callable[[Array], Array]) -> Any:
+def rearrange(source: Any, operation: Callable[[Array], Array]) -> Any:
     """Applies an operation that returns a view to a NumPy array or a grid array."""
     return derive_view(source, operation) if isinstance(source, ArrayBase) else operation(source)
 
@@ -43,24 +45,27 @@ def broadcast(value: Array, shape: tuple[int, ...]) -> Array:
 async def _open_source(target: ArrayBase, value: Any, shape: tuple[int, ...]) -> Any:
     """Returns the value as an array of this shape. A large grid array is not read yet."""
     _warn_of_mask(value)
-    if not isinstance(value, ArrayBase) or (value._is_async and not target._is_async):
+    if not isinstance(value, ArrayBase) or (value.store.is_async and not target.store.is_async):
         value = np.asarray(value, None if isinstance(value, np.ndarray) else target.dtype)
     elif value.size <= value._block_size:
         value = await value._fetch()
-    return _rearrange(value, lambda array: broadcast(array, shape))
+    return rearrange(value, lambda array: broadcast(array, shape))
 
 
-async def _read_block(source: Any, key: tuple[Any, ...]) -> Any:
+async def read_block(source: Any, key: tuple[Any, ...]) -> Any:
     if not isinstance(source, ArrayBase):
         return source[(*key, ...)]
-    return await (source._fetch_rows(select_rows(source, key)) if is_advanced(key) else source._view(key)._fetch())
+    return await (
+        source._fetch_rows(select_rows(source.layout, key)) if is_advanced(key) else source._view(key)._fetch()
+    )
 
 
-def _may_alias(target: ArrayBase, source: Any) -> bool:
+def may_alias(target: ArrayBase, source: Any) -> bool:
     """Returns true if writing one block of the target may change another block of the source."""
     if isinstance(source, ArrayBase):
-        (start, end), (source_start, source_end) = target._extent(), source._extent()
-        return source.grid is not None and start < source_end and source_start < end and not target.is_same(source)
+        (start, end), (source_start, source_end) = target.layout.extent(), source.layout.extent()
+        overlaps = source.grid is not None and start < source_end and source_start < end
+        return overlaps and not target.layout.is_same(source.layout)
     while isinstance(source, np.ndarray) and not isinstance(source, np.memmap):
         source = source.base
     return isinstance(source, (mmap.mmap, memoryview))  # it may come from memory()
@@ -75,11 +80,11 @@ def _copy(source: Array) -> Array:
 def to_local(target: ArrayBase, value: Any, dtype: Any) -> Array:
     """Returns the value as a NumPy array that neither writes to the target nor other asyncio tasks can change."""
     _warn_of_mask(value)
-    found = np.asarray(value, dtype)
-    return _copy(found) if target._is_async or _may_alias(target, found) else found
+    found = np.asarray(np.asarray(value) if isinstance(value, ArrayBase) else value, dtype)
+    return _copy(found) if target.store.is_async or may_alias(target, found) else found
 
 
-def _float_errors_raise() -> bool:
+def float_errors_raise() -> bool:
     """Returns true if an overflow or an invalid value may raise an exception."""
     filters = getattr(warnings, "_get_filters", lambda: warnings.filters)()  # since 3.14, a context may have its own
     return bool({"raise", "call"} & set(np.geterr().values())) or any(
@@ -90,9 +95,9 @@ def _float_errors_raise() -> bool:
 def _needs_staging(target: ArrayBase, source: Any) -> bool:
     """Returns true if the source overlaps the target, or if its conversion may fail for some values only."""
     may_fail = source.dtype != target.dtype and (
-        source.dtype.kind in "OSU" or source.dtype.names or _float_errors_raise()
+        source.dtype.kind in "OSU" or source.dtype.names or float_errors_raise()
     )
-    return bool(may_fail) or _may_alias(target, source)
+    return bool(may_fail) or may_alias(target, source)
 
 
 def _convert(target: ArrayBase, value: Any) -> Array:
@@ -102,7 +107,7 @@ def _convert(target: ArrayBase, value: Any) -> Array:
     if (
         is_ready
         and value.flags.c_contiguous
-        and not (target.dtype.names or target._is_async or _may_alias(target, value))
+        and not (target.dtype.names or target.store.is_async or may_alias(target, value))
     ):
         return np.asarray(value)
     data = np.zeros(target.shape, target.dtype) if target.dtype.names else np.empty(target.shape, target.dtype)
@@ -111,12 +116,12 @@ def _convert(target: ArrayBase, value: Any) -> Array:
 
 
 async def _write(target: ArrayBase, data: Array, reaches_directory: bool) -> None:
-    if target.takes_end and data.size:
-        await target._guard_directory(reaches_directory, data)
-    await target._store(data)
+    if target.store.takes_end and data.size:
+        await target._grid_store.guard_directory(reaches_directory, data)
+    await target._grid_store.write(target.layout, data)
 
 
-class _Spool(contextlib.ExitStack):
+class Spool(contextlib.ExitStack):
     """Holds blocks in a temporary file, or in memory if that cannot be created or is full."""
 
     _file: Any = None
@@ -145,17 +150,19 @@ async def _write_blocks(
         if mask is None or mask[key].all():
             await _write(block, data, reaches)
             return
-        for piece in block._blocks(block._index_block_size):
+        for piece in block.layout.blocks(block._index_block_size):
             selected = mask[key][piece]
-            await _write(block._part(select_rows(block.select(piece), selected).rows), data[piece][selected], reaches)
+            await _write(
+                block._part(select_rows(block.layout.select(piece), selected).rows), data[piece][selected], reaches
+            )
 
     reaches = target._reaches_directory()
-    blocks = [(key, target._part(target._block(key))) for key in target._blocks(target._block_size)]
+    blocks = [(key, target._part(target.layout.block(key))) for key in target.layout.blocks(target._block_size)]
     if not is_staged or len(blocks) < 2:
         for key, block in blocks:
             await write(key, block, _convert(block, await compute(key)))
         return
-    with _Spool() as spool:
+    with Spool() as spool:
         saved = [(key, block, spool.save(_convert(block, await compute(key)))) for key, block in blocks]
         for key, block, load in saved:
             await write(key, block, load())
@@ -163,9 +170,31 @@ async def _write_blocks(
 
 async def _copy_blocks(target: ArrayBase, source: Any, locate: Callable[[Block], Block]) -> None:
     """Writes ``source[locate(key)]`` to each block."""
-    if target._is_async and isinstance(source, np.ndarray):
+    if target.store.is_async and isinstance(source, np.ndarray):
         source = _copy(source)  # another task may reuse the buffer between two blocks
-    await _write_blocks(target, lambda key: _read_block(source, locate(key)), _needs_staging(target, source))
+    await _write_blocks(target, lambda key: read_block(source, locate(key)), _needs_staging(target, source))
+
+
+def _is_sliceable(value: Any, shape: tuple[int, ...]) -> bool:
+    """Returns true for another library's array of this shape, such as one of zarr, HDF5 or dask."""
+    return (
+        not isinstance(value, (np.ndarray, ArrayBase))
+        and isinstance(getattr(value, "dtype", None), np.dtype)
+        and getattr(value, "shape", None) == shape
+        and hasattr(value, "__getitem__")
+        and not hasattr(value, "iloc")  # pandas may take slices for labels
+    )
+
+
+async def _assign_sliceable(target: ArrayBase, source: Any) -> None:
+    """Reads all blocks before it writes any, since the source may fail, or compute from the target."""
+    with Spool() as spool:
+        saved = []
+        for key in target.layout.blocks(SLICEABLE_BLOCKS * target._block_size):
+            block = target._view(key)
+            saved.append((block, spool.save(_convert(block, source[key]))))
+        for block, load in saved:
+            await assign(block, load())
 
 
 async def assign(target: ArrayBase, value: Any) -> None:
@@ -175,20 +204,24 @@ async def assign(target: ArrayBase, value: Any) -> None:
         _warn_of_mask(value)
         await _write(target, _convert(target, value), target._reaches_directory())
         return
+    is_large = target.size > SLICEABLE_BLOCKS * target._block_size and target.layout.offsets is None
+    if is_large and _is_sliceable(value, target.shape) and not target._reaches_directory():
+        await _assign_sliceable(target, value)
+        return
     await _copy_blocks(target, await _open_source(target, value, target.shape), lambda key: key)
 
 
 async def assign_rows(array: ArrayBase, selection: Selection, value: Any) -> None:
     """Assigns to the selected elements. If an index is repeated, its last value is written."""
     array._check_writable()
-    target, offsets = array._part(selection.rows), selection.rows._offsets
-    source = _rearrange(await _open_source(target, value, selection.shape), selection.indices_first)
+    target, offsets = array._part(selection.rows), selection.rows.offsets
+    source = rearrange(await _open_source(target, value, selection.shape), selection.indices_first)
     ordered = np.sort(offsets)
     if len(selection.index_shape) == 1 and (ordered[1:] != ordered[:-1]).all():
         await assign(target, source)
         return
     distinct, from_end = np.unique(offsets[::-1], return_index=True)
-    target, numbers = array._part(target._with_offsets(distinct)), len(offsets) - 1 - from_end
+    target, numbers = array._part(target.layout.with_offsets(distinct)), len(offsets) - 1 - from_end
     await _copy_blocks(target, source, lambda key: selection.locate(numbers[key[0]]) + key[1:])
 
 
@@ -211,10 +244,10 @@ async def assign_ufunc(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], opt
         mask = operands[-1] = np.broadcast_to(to_local(target, operands[-1], bool), target.shape)
 
     async def compute(key: Block) -> Any:
-        *arguments, where = [await _read_block(item, key) if np.ndim(item) else item for item in operands]
+        *arguments, where = [await read_block(item, key) if np.ndim(item) else item for item in operands]
         block = target._view(key)
         out = np.empty(block.shape, block.dtype) if where is True else np.zeros(block.shape, block.dtype)
         return ufunc(*arguments, out=out, **{**options, "where": where})
 
-    may_fail = _float_errors_raise() or (ufunc is np.power and np.ndim(operands[1]) > 0)
-    await _write_blocks(target, compute, may_fail or any(_may_alias(target, item) for item in operands), mask)
+    may_fail = float_errors_raise() or (ufunc is np.power and np.ndim(operands[1]) > 0)
+    await _write_blocks(target, compute, may_fail or any(may_alias(target, item) for item in operands), mask)

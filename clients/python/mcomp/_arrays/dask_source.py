@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Presents an array to dask, and warns if a computation reads elements that it has already overwritten."""
+"""Presents an array to dask, and raises an error if a computation reads elements that it has already overwritten."""
 
 from __future__ import annotations
 
@@ -12,10 +12,9 @@ from typing import Any
 import numpy as np
 
 from .selection import is_advanced
-from .warn import warn
 
 OVERWRITTEN = (
-    "dask has read elements of an mcomp array that were overwritten during the computation, so its result may be wrong: "
+    "dask needs elements of an mcomp array that were overwritten during the computation: "
     "store into another region, or call compute() first"
 )
 sources: set[weakref.ref[_Source]] = set()  # of the computations in progress
@@ -33,9 +32,9 @@ class _Source:
         if is_advanced(key):
             return self.array._read_selected(key)
         part = self.array._view(key)
-        found, (start, end) = part._read(), part._extent()
+        found, (start, end) = part._read(), part.layout.extent()
         if any(low < end and start < high and np.shares_memory(part, view) for low, high, view in self.assigned):
-            warn(OVERWRITTEN)
+            raise RuntimeError(OVERWRITTEN)
         return found
 
 
@@ -44,7 +43,7 @@ def record_assignment(view: Any) -> None:
     for reference in sources.copy():
         source = reference()
         if source is not None and np.may_share_memory(source.array, view):
-            start, end = view._extent()
+            start, end = view.layout.extent()
             source.assigned.append((start, end, view))
 
 
@@ -53,7 +52,7 @@ def create_array(array: Any, chunks: Any) -> Any:
     core = importlib.import_module("dask.array.core")
     chunks = core.normalize_chunks(chunks, array.shape, dtype=array.dtype)
     name = f"mcomp-{os.urandom(16).hex()}"
-    graph: dict[Any, Any] = {f"source-{name}": (functools.partial(_Source, array),)}
+    graph: dict[Any, Any] = {f"source-{name}": (functools.partial(_Source, array.shared()),)}
     for index, key in zip(np.ndindex(*map(len, chunks)), core.slices_from_chunks(chunks)):
         graph[(name, *index)] = core.getter, f"source-{name}", key
     return core.Array(graph, name, chunks, meta=np.empty((0,) * array.ndim, array.dtype))

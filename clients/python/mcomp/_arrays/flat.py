@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Access to a blocking array by flat indices: ``a.flat``, take() and put()."""
+"""Access to a blocking array by flat indices, ``a.flat``, and the functions that index atomically, such as take()."""
 
 from __future__ import annotations
 
@@ -8,10 +8,52 @@ from typing import Any
 
 import numpy as np
 
+from .._base.wire import MULTI_RANGES_MAX
 from .assign import to_local
+from .atomic import try_assign_atomically
+from .augmented import is_augmented_assignment
+from .base import run_blocking
 from .iteration import iterate
-from .selection import select_rows
+from .pending import PendingUpdate
+from .scatter import INLINE_BYTES
+from .selection import is_advanced, select_rows
 from .strided import Array, Strided
+
+
+class AtOnce:
+    """Indexes an array atomically if it fits into one request: if the selected elements need several, all are
+    transferred. It has what NumPy's code for INDEXING_FUNCTIONS uses."""
+
+    def __init__(self, array: Any) -> None:
+        self.array, self.shape, self.ndim = array, array.shape, array.ndim
+        self.fits = 0 < array.nbytes <= array.store.request_bytes
+
+    def _takes_all(self, key: Any) -> bool:
+        if not (self.fits and is_advanced(key)):
+            return False
+        if isinstance(key, np.ndarray) and key.dtype == bool and np.count_nonzero(key) > MULTI_RANGES_MAX:
+            return True
+        rows = select_rows(self.array.layout, key).rows
+        return rows.nbytes > min(INLINE_BYTES, MULTI_RANGES_MAX * rows.in_address_order().run_length()[0])
+
+    def __getitem__(self, key: Any) -> Any:
+        return self.array._read()[key] if self._takes_all(key) else self.array._get_copy(key)
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        if not (self._takes_all(key) and run_blocking(try_assign_atomically(self.array, key, value))):
+            self.array[key] = value
+
+    def __array__(self, dtype: Any = None, copy: bool | None = None) -> Any:
+        return self.array.__array__(dtype, copy)
+
+    @property
+    def flat(self) -> Flat:
+        """The elements by their flat indices."""
+        return Flat(self.array)
+
+    def put(self, indices: Any, values: Any, mode: str = "raise") -> None:
+        """Like ``numpy.ndarray.put()``."""
+        self.flat[_apply_mode(indices, self.array.size, mode)] = values
 
 
 class Flat(np.lib.mixins.NDArrayOperatorsMixin):
@@ -24,43 +66,52 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
 
     def _locate(self, key: Any) -> tuple[Any, ...]:
         """Converts a flat key to index arrays for `base`."""
+        key = _unwrap(key)
         if isinstance(key, slice):
             numbers = np.arange(*key.indices(len(self)))
         else:
-            selection = select_rows(Strided._create(0, (len(self),), (1,), np.dtype("u1")), (key,))
-            numbers = selection.rows._offsets.reshape(selection.shape)
+            selection = select_rows(Strided.create(0, (len(self),), (1,), np.dtype("u1")), (key,))
+            numbers = selection.rows.offsets.reshape(selection.shape)
         return tuple(map(np.asarray, np.unravel_index(numbers, self.base.shape)))
 
     def __len__(self) -> int:
         return int(self.base.size)
 
-    def _split(self, array: Any, key: Any) -> Iterator[tuple[int, tuple[Any, ...]]]:
-        """Yields the index arrays for each block of a flat key, after the number of elements in earlier blocks."""
-        key = key[0] if isinstance(key, tuple) and len(key) == 1 else key
-        key = slice(None) if key is ... else key
+    def _split(self, key: Any) -> list[range]:
+        """Returns the flat indices of a long slice in blocks, or [] for any other key."""
+        key, step = _unwrap(key), self.base._index_block_size
         numbers = range(len(self))[key] if isinstance(key, slice) else range(0)
-        if not array._splits_indices(len(numbers)):
-            yield 0, self._locate(key)
-            return
-        for first in range(0, len(numbers), array._index_block_size):
-            block = numbers[first : first + array._index_block_size]
-            yield first, np.unravel_index(np.arange(block.start, block.stop, block.step), array.shape)
+        if not self.base._splits_indices(len(numbers)):
+            return []
+        return [numbers[first : first + step] for first in range(0, len(numbers), step)]
+
+    def _locate_block(self, block: range) -> tuple[Any, ...]:
+        return np.unravel_index(np.arange(block.start, block.stop, block.step), self.base.shape)
 
     def __getitem__(self, key: Any) -> Any:
-        if isinstance(key, (int, np.integer)) and self.base.dtype.names:
-            return self.base[tuple(map(int, self._locate(key)))]  # a Record
-        array = self.base._indivisible()
-        blocks = [array[index] for _, index in self._split(array, key)]
-        return blocks[0] if len(blocks) == 1 else np.concatenate(blocks, dtype=array.dtype)
+        if is_augmented_assignment():
+            return PendingUpdate(self.base, self._locate(key))
+        if isinstance(key, (int, np.integer)):
+            return self.base[self._locate(key)]
+        blocks, at_once = self._split(key), AtOnce(self.base)
+        if not blocks:
+            return at_once[self._locate(key)]
+        source = self.base._read() if at_once.fits else self.base
+        return np.concatenate([source[self._locate_block(block)] for block in blocks], dtype=self.base.dtype)
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        values = to_local(self.base, value, self.base.dtype).reshape(-1)
-        if values.size == 1 and (key is ... or (isinstance(key, slice) and key == slice(None))):
+        if isinstance(value, PendingUpdate):
+            return
+        values, key = to_local(self.base, value, self.base.dtype).reshape(-1), _unwrap(key)
+        if values.size == 1 and isinstance(key, slice) and key == slice(None):
             self.base[...] = values.reshape(())
         elif values.size:
-            for first, index in self._split(self.base, key):
+            blocks, first = self._split(key), 0
+            target = self.base if blocks else AtOnce(self.base)
+            for index in map(self._locate_block, blocks) if blocks else [self._locate(key)]:
                 positions = np.arange(first, first + index[0].size) % values.size
-                self.base[index] = values[positions].reshape(index[0].shape)
+                target[index] = values[positions].reshape(index[0].shape)
+                first += index[0].size
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
         return np.ravel(self.base.__array__(dtype, copy))
@@ -90,6 +141,12 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
         return np.ravel(self.base._read())
 
 
+def _unwrap(key: Any) -> Any:
+    """Returns a flat key without an enclosing tuple, and with a slice for an ellipsis."""
+    key = key[0] if isinstance(key, tuple) and len(key) == 1 else key
+    return slice(None) if key is ... else key
+
+
 def _apply_mode(indices: Any, length: int, mode: str) -> Any:
     """Returns the indices of take() or put() as integers, wrapped or clipped to `length`."""
     found = (
@@ -111,7 +168,7 @@ def take(array: Any, indices: Any, axis: int | None = None, out: Any = None, mod
         found = Flat(array)[_apply_mode(indices, array.size, mode)]
     else:
         key = (slice(None),) * (axis % array.ndim) + (_apply_mode(indices, array.shape[axis], mode),)
-        found = array._indivisible()[key]
+        found = AtOnce(array)[key]
         found = np.ascontiguousarray(found) if found.ndim else found
     if out is None:
         return found
@@ -119,8 +176,3 @@ def take(array: Any, indices: Any, axis: int | None = None, out: Any = None, mod
         raise ValueError(f"out must have the shape {found.shape}, not {out.shape}")
     out[...] = found
     return out
-
-
-def put(array: Any, indices: Any, values: Any, mode: str = "raise") -> None:
-    """Like ``numpy.ndarray.put()``."""
-    Flat(array._indivisible())[_apply_mode(indices, array.size, mode)] = values

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Loops over a blocking array. They read ahead, and read again what this process has written meanwhile."""
+"""Loops over a blocking array. They read ahead, and read again after this process has written anything."""
 
 from __future__ import annotations
 
@@ -7,16 +7,20 @@ import itertools
 from collections.abc import Iterator
 from typing import Any
 
+import numpy as np
+
 from .._data import own_writes
-from .record import Record
 
 WINDOW_BYTES_MAX = 1 << 20
-WINDOW_BYTES_MIN = 4096  # the read-ahead restarts at this size after a write has invalidated it
+WINDOW_BYTES_MIN = 4096  # the read-ahead restarts at this size after a write
 
 
 def iterate(array: Any, is_flat: bool = False) -> Iterator[Any]:
-    """Yields copies of the rows of an array with at least one axis, or with `is_flat` its elements."""
-    rows, recent = len(array), own_writes.recent
+    """Yields what indexing gives for the rows of an array with at least one axis, or with `is_flat` for its elements."""
+    if array.views and (array.dtype.names or (array.ndim > 1 and not is_flat)):
+        yield from map(array.__getitem__, np.ndindex(array.shape if is_flat else array.shape[:1]))
+        return
+    rows = len(array)
     row_bytes, per_row = max(1, array.nbytes // max(1, rows)), array.size // max(1, rows) if is_flat else 1
     if per_row > 1 and row_bytes > WINDOW_BYTES_MIN:
         for row in range(rows):
@@ -25,18 +29,11 @@ def iterate(array: Any, is_flat: bool = False) -> Iterator[Any]:
     position, window = 0, WINDOW_BYTES_MAX
     while position < rows * per_row:
         first, skipped = divmod(position, per_row)
-        end = first + max(1, window // row_bytes)
-        block, seen = array._view(slice(first, end)), own_writes.mark()
-        content, window = block._read(), min(2 * window, WINDOW_BYTES_MAX)
-        has_records = array.views and array.dtype.names
-        items = Record.attach(content, block, seen) if has_records else content.flat if is_flat else content
-        for item in itertools.islice(items, skipped, None):
-            if has_records:
-                item._seen = seen
+        seen, content = own_writes.latest, array._view(slice(first, first + max(1, window // row_bytes)))._read()
+        content.flags.writeable, window = False, min(2 * window, WINDOW_BYTES_MAX)
+        for item in itertools.islice(content.flat if is_flat else content, skipped, None):
             yield item
             position += 1
-            if recent[-1] is not seen:
-                before, seen = seen, own_writes.mark()
-                if own_writes.overlap(before, *array.select(slice(position // per_row, end))._extent()):
-                    window = WINDOW_BYTES_MIN
-                    break
+            if own_writes.latest is not seen:
+                window = WINDOW_BYTES_MIN
+                break

@@ -31,9 +31,9 @@ def masked_shape(array: ArrayBase, mask: Array) -> tuple[int, ...]:
 
 def _split(array: ArrayBase, mask: Array) -> Iterator[tuple[Selection, slice]]:
     """Yields what each block of the mask selects, and its position in ``array[mask]``."""
-    c_order, start = Strided._create(0, mask.shape, range(mask.ndim, 0, -1), mask.dtype), 0
-    for key in c_order._blocks(array._index_block_size):
-        selection = select_rows(array.select(key), mask[key])
+    c_order, start = Strided.create(0, mask.shape, range(mask.ndim, 0, -1), mask.dtype), 0
+    for key in c_order.blocks(array._index_block_size):
+        selection = select_rows(array.layout.select(key), mask[key])
         yield selection, slice(start, start + len(selection.rows))
         start += len(selection.rows)
 
@@ -50,7 +50,7 @@ async def fetch_masked(array: ArrayBase, mask: Array) -> Array:
 async def assign_masked(array: ArrayBase, mask: Array, value: Any) -> None:
     """Does ``array[mask] = value``."""
     if isinstance(value, ArrayBase):  # it may overlap any block
-        await assign_rows(array, select_rows(array, mask), value)
+        await assign_rows(array, select_rows(array.layout, mask), value)
         return
     mask = to_local(array, mask, bool)
     source = broadcast(to_local(array, value, array.dtype), masked_shape(array, mask))

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import operator
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -15,7 +16,7 @@ BASIC_TYPES = frozenset((int, slice, str, type(None), type(...)))
 class Selection(NamedTuple):
     """The elements that a key selects. Each combination of its indices selects one row, which may have any shape."""
 
-    rows: Strided  # the rows along axis 0, with `_offsets`
+    rows: Strided  # the rows along axis 0, with `offsets`
     index_shape: tuple[int, ...]  # shape of the indices after broadcasting
     position: int  # the axis of NumPy's result at which the axes of the indices start
 
@@ -54,6 +55,34 @@ def is_advanced(key: Any) -> bool:
         ):
             return not is_field_list(key)
     return False
+
+
+def is_element(key: Any, selected: Strided) -> bool:
+    """Returns true if NumPy gives a scalar for a key without index arrays, which selects this layout."""
+    return not (selected.shape or isinstance(key, list) or ... in as_tuple(key))
+
+
+def _is_integer(item: Any) -> bool:
+    if type(item) in BASIC_TYPES:
+        return isinstance(item, int)
+    return getattr(item, "ndim", None) == 0 and np.asarray(item).dtype.kind in "iu"
+
+
+def resolve_key(key: Any, ndim: int) -> Any:
+    """Converts the integers without dimensions in a key, such as tensors, where NumPy treats them as plain integers. It
+    does so with its own arrays only if they select an element."""
+    if type(key) in BASIC_TYPES or isinstance(key, list) or getattr(key, "ndim", 0) > 0 or not is_advanced(key):
+        return key
+    items = as_tuple(key)
+    are_integers = list(map(_is_integer, items))
+    selects_element = sum(are_integers) == ndim == sum(not isinstance(item, str) for item in items)
+    resolved = tuple(
+        operator.index(np.asarray(item))
+        if is_integer and (selects_element or not isinstance(item, np.ndarray))
+        else item
+        for item, is_integer in zip(items, are_integers)
+    )
+    return resolved if isinstance(key, tuple) else resolved[0]
 
 
 def _to_index(item: Any) -> Any:
@@ -97,7 +126,7 @@ def select_rows(layout: Strided, key: Any) -> Selection:
     """Returns what ``layout[key]`` selects, for any key. Raises IndexError, TypeError or ValueError."""
     items = [_to_index(item) for item in as_tuple(key) if not isinstance(item, str)]
     if isinstance(key, (list, np.ndarray)) and items[0].ndim == 1 <= layout.ndim:  # shortcut for a list of rows
-        rows = layout._with_offsets(_offsets(layout, 0, items[0]))
+        rows = layout.with_offsets(_offsets(layout, 0, items[0]))
         return Selection(rows, rows.shape[:1], 0)
     unused = layout.ndim - sum(map(_axes_used, items))
     if unused < 0:
@@ -124,6 +153,6 @@ def select_rows(layout: Strided, key: Any) -> Selection:
             row_key += [slice(None)] * unused if item is ... else [item]
         axis = end
     fields = (item for item in as_tuple(key) if isinstance(item, str))
-    rows = layout._with_axes(other_axes).select((None, *row_key, *fields))._with_offsets(offsets.reshape(-1))
+    rows = layout.with_axes(other_axes).select((None, *row_key, *fields)).with_offsets(offsets.reshape(-1))
     are_adjacent = numbers and numbers[-1] - numbers[0] == len(numbers) - 1
     return Selection(rows, offsets.shape, positions[0] if are_adjacent else 0)

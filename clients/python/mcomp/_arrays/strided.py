@@ -59,29 +59,31 @@ class Strided:
     shape: tuple[int, ...]
     strides: tuple[int, ...]
     dtype: np.dtype[Any]
-    _offsets: Any = None  # for rows that were selected by indices: their byte offsets along axis 0, whose stride is 0
+    offsets: Any = None  # for rows that were selected by indices: their byte offsets along axis 0, whose stride is 0
 
     @staticmethod
-    def _create(address: int, shape: Sequence[int], strides: Sequence[int], dtype: np.dtype[Any]) -> Strided:
+    def create(address: int, shape: Sequence[int], strides: Sequence[int], dtype: np.dtype[Any]) -> Strided:
         found = Strided()
         found.address, found.shape, found.strides, found.dtype = address, tuple(shape), tuple(strides), dtype
         return found
 
-    def lay_out(self, container: Sized, address: int, shape: int | Sequence[int], dtype: Any) -> None:
-        """Sets up a C-order layout at the address. Raises OutOfRange, TypeError or ValueError."""
-        self.dtype = np.dtype(dtype)
-        self.shape = (shape,) if isinstance(shape, int) else tuple(map(operator.index, shape))
-        if self.dtype.hasobject or not self.dtype.itemsize:
-            raise TypeError(f"elements of type {self.dtype} cannot be stored in the grid")
-        if any(n < 0 for n in self.shape):
-            raise InvalidArgument(f"shape {self.shape} has a negative length")
-        self.strides = tuple(math.prod(self.shape[axis + 1 :]) * self.dtype.itemsize for axis in range(self.ndim))
-        self.address, _ = check_range(
-            container, address, self.nbytes, f"an array of shape {self.shape} and type {self.dtype}"
-        )
+    @staticmethod
+    def pack(address: int, shape: tuple[int, ...], dtype: np.dtype[Any]) -> Strided:
+        """Returns a C-order layout."""
+        strides = [math.prod(shape[axis + 1 :]) * dtype.itemsize for axis in range(len(shape))]
+        return Strided.create(address, shape, strides, dtype)
 
-    def __repr__(self) -> str:
-        return f"<mcomp array at {self.address:#x}, shape {self.shape}, {self.dtype}>"
+    @staticmethod
+    def place(container: Sized, address: int, shape: int | Sequence[int], dtype: Any) -> Strided:
+        """Returns a C-order layout for a caller's arguments. Raises OutOfRange, TypeError or ValueError."""
+        dtype, shape = np.dtype(dtype), (shape,) if isinstance(shape, int) else tuple(map(operator.index, shape))
+        if dtype.hasobject or not dtype.itemsize:
+            raise TypeError(f"elements of type {dtype} cannot be stored in the grid")
+        if any(n < 0 for n in shape):
+            raise InvalidArgument(f"shape {shape} has a negative length")
+        length = math.prod(shape) * dtype.itemsize
+        address, _ = check_range(container, address, length, f"an array of shape {shape} and type {dtype}")
+        return Strided.pack(address, shape, dtype)
 
     @property
     def ndim(self) -> int:
@@ -140,6 +142,12 @@ class Strided:
                 found._select_field(one)
         return found
 
+    def select_field(self, name: str) -> Strided:
+        """Returns the layout of one field of each record. Unlike select(), this keeps `offsets`."""
+        found = self.select(name)
+        found.offsets = self.offsets
+        return found
+
     def _select_field(self, name: str) -> None:
         """Narrows the layout in place to one field of each record."""
         fields = self.dtype.fields
@@ -172,35 +180,35 @@ class Strided:
 
     def is_same(self, other: Strided) -> bool:
         """Returns true if both layouts cover the same elements in the same order."""
-        return self._offsets is other._offsets and (self.address, self.shape, self.strides, self.dtype) == (
+        return self.offsets is other.offsets and (self.address, self.shape, self.strides, self.dtype) == (
             other.address,
             other.shape,
             other.strides,
             other.dtype,
         )
 
-    def _with_axes(self, axes: Sequence[int]) -> Strided:
+    def with_axes(self, axes: Sequence[int]) -> Strided:
         """Returns the layout of these axes, at index 0 of all others."""
-        return self._create(
+        return self.create(
             self.address, [self.shape[axis] for axis in axes], [self.strides[axis] for axis in axes], self.dtype
         )
 
-    def _with_offsets(self, offsets: Array) -> Strided:
+    def with_offsets(self, offsets: Array) -> Strided:
         """Returns a layout whose axis 0 has rows at these byte offsets."""
-        found = self._create(self.address, (len(offsets), *self.shape[1:]), (0, *self.strides[1:]), self.dtype)
-        found._offsets = offsets
+        found = self.create(self.address, (len(offsets), *self.shape[1:]), (0, *self.strides[1:]), self.dtype)
+        found.offsets = offsets
         return found
 
-    def _extent(self) -> tuple[int, int]:
+    def extent(self) -> tuple[int, int]:
         """Returns the address of the first byte, and the address after the last."""
         if not self.size:
             return self.address, self.address
         spans = [(length - 1) * stride for length, stride in zip(self.shape, self.strides)]
-        low, high = (0, 0) if self._offsets is None else (int(self._offsets.min()), int(self._offsets.max()))
+        low, high = (0, 0) if self.offsets is None else (int(self.offsets.min()), int(self.offsets.max()))
         start = self.address + low + sum(span for span in spans if span < 0)
         return start, start + high - low + sum(abs(span) for span in spans) + self.itemsize
 
-    def _blocks(self, size: int) -> Iterator[Block]:
+    def blocks(self, size: int) -> Iterator[Block]:
         """Divides the array into blocks of at most `size` elements, which are as contiguous as possible."""
         slices: list[list[slice]] = [[]] * self.ndim
         for axis in reversed(self._axes_by_stride()):
@@ -209,11 +217,11 @@ class Strided:
             size //= step
         return itertools.product(*slices)
 
-    def _block(self, key: Block) -> Strided:
-        """Returns the layout of a block. Unlike select(), this also slices `_offsets`."""
-        if self._offsets is None:
+    def block(self, key: Block) -> Strided:
+        """Returns the layout of a block. Unlike select(), this also slices `offsets`."""
+        if self.offsets is None:
             return self.select(key)
-        return self.select((slice(None), *key[1:]))._with_offsets(self._offsets[key[0]])
+        return self.select((slice(None), *key[1:])).with_offsets(self.offsets[key[0]])
 
     # ---- transfers ----
 
@@ -221,8 +229,8 @@ class Strided:
         """Yields the transfers that read all elements into an array of the same shape, with any strides and type."""
         if not self.size:
             return
-        ordered = self._in_address_order()
-        reordered = into if ordered is self else self._reorder(into)
+        ordered = self.in_address_order()
+        reordered = into if ordered is self else self.reorder(into)
         direct = reordered.flags.c_contiguous and into.dtype == self.dtype
         block = reordered if direct else np.empty(ordered.shape, self.dtype)
         yield from ordered._transfer(block, False)
@@ -232,72 +240,74 @@ class Strided:
     def writing(self, data: Array) -> Transfers:
         """Yields the transfers that write an array of the same shape and type."""
         if self.size:
-            ordered = self._in_address_order()
+            ordered = self.in_address_order()
             if ordered is not self or not data.flags.c_contiguous:  # as raw bytes, records keep their padding
-                data = np.ascontiguousarray(self._reorder(data.view(f"V{self.itemsize}")))
+                data = np.ascontiguousarray(self.reorder(data.view(f"V{self.itemsize}")))
             yield from ordered._transfer(data, True)
 
     def _axes_by_stride(self) -> list[int]:
         """Returns the axes, sorted by decreasing absolute stride. Those with a stride of 0 come first."""
         return sorted(range(self.ndim), key=lambda axis: -abs(self.strides[axis] or math.inf))
 
-    def _in_address_order(self) -> Strided:
-        """Returns a layout of the same elements in address order, apart from `_offsets`. It may be this one."""
+    def in_address_order(self) -> Strided:
+        """Returns a layout of the same elements in address order, apart from `offsets`. It may be this one."""
         axes = self._axes_by_stride()
         if axes == sorted(axes) and min(self.strides, default=0) >= 0:
             return self
-        found = self._with_axes(axes)
+        found = self.with_axes(axes)
         found.address += sum(
             (length - 1) * stride for length, stride in zip(self.shape, self.strides) if stride < 0 < length
         )
-        found.strides, found._offsets = tuple(map(abs, found.strides)), self._offsets
+        found.strides, found.offsets = tuple(map(abs, found.strides)), self.offsets
         return found
 
-    def _reorder(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
-        """Returns a view of `array`, which has this shape, in the order of _in_address_order()."""
+    def reorder(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
+        """Returns a view of `array`, which has this shape, in the order of in_address_order()."""
         backward: Any = (*(slice(None, None, -1 if stride < 0 else 1) for stride in self.strides), ...)
         reordered: np.ndarray[Any, Any] = array[backward].transpose(self._axes_by_stride())
         return reordered
 
-    def _run_length(self) -> tuple[int, int]:
+    def run_length(self) -> tuple[int, int]:
         """Returns the bytes in each contiguous run, and the number of leading axes that enumerate the runs. Here and
         below, the layout must be in address order and not empty."""
         run, outer = self.dtype.itemsize, self.ndim
-        while outer > (self._offsets is not None) and (self.shape[outer - 1] == 1 or self.strides[outer - 1] == run):
+        while outer > (self.offsets is not None) and (self.shape[outer - 1] == 1 or self.strides[outer - 1] == run):
             outer -= 1
             run *= self.shape[outer]
         return run, outer
 
-    def _runs(self) -> Iterator[tuple[Array, int]]:
-        """Yields the addresses of the runs in batches, each with the length of a run."""
-        run, outer = self._run_length()
+    def runs(self) -> Iterator[tuple[Array, int]]:
+        """Yields the addresses of the runs in batches of entire rows, each with the length of a run."""
+        run, outer = self.run_length()
         count = self.nbytes // run
-        for first in range(0, count, RUNS_MAX):
-            if outer == 1 and self._offsets is not None:
-                yield self._offsets[first : first + RUNS_MAX] + self.address, run
+        per_row = next(n for n in (math.prod(self.shape[axis:outer]) for axis in range(1, outer + 2)) if n <= RUNS_MAX)
+        step = RUNS_MAX - RUNS_MAX % per_row
+        for first in range(0, count, step):
+            if outer == 1 and self.offsets is not None:
+                yield self.offsets[first : first + step] + self.address, run
                 continue
-            numbers = np.arange(first, min(first + RUNS_MAX, count), dtype=np.int64)
+            numbers = np.arange(first, min(first + step, count), dtype=np.int64)
             index = np.unravel_index(numbers, self.shape[:outer]) if outer > 1 else (numbers,)
             addresses = np.full(len(numbers), self.address, np.int64)
             for axis in range(outer):
                 addresses += (
-                    self._offsets[index[0]]
-                    if axis == 0 and self._offsets is not None
+                    self.offsets[index[0]]
+                    if axis == 0 and self.offsets is not None
                     else index[axis] * self.strides[axis]
                 )
             yield addresses, run
 
     def _transfer(self, data: Array, write: bool) -> Transfers:
         """Yields the transfers between this layout and a C-order array."""
-        run, outer = self._run_length()
+        run, outer = self.run_length()
         remaining = data.reshape(-1).view("u1")
         if not outer:
             yield [(self.address, remaining.data)]
             return
         merge_gaps = not write and run < RUN_BYTES and 0 < self.strides[outer - 1] - run <= GAP_BYTES
-        for addresses, _ in self._runs():
+        for addresses, _ in self.runs():
             batch, remaining = remaining[: len(addresses) * run], remaining[len(addresses) * run :]
-            if merge_gaps and self._offsets is None and (addresses[1:] > addresses[:-1]).all():
+            if merge_gaps and self.offsets is None and (addresses[1:] > addresses[:-1]).all():
                 yield from _read_with_gaps(addresses, run, batch.data)
             else:
                 yield Runs(addresses, batch.reshape(-1, run))

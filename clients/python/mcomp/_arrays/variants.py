@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import functools
-import warnings
 from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -17,8 +16,9 @@ from .base import ArrayBase, check_out
 from .functions import MUTATING_METHODS, find_outputs
 from .masks import assign_masked, fetch_masked, is_large_mask, masked_shape
 from .reductions import REDUCTIONS, bind_options, reduce
-from .selection import is_advanced, select_rows
-from .strided import Array, as_tuple
+from .selection import is_advanced, resolve_key, select_rows
+from .store import AsyncGridStore, FileStore
+from .strided import Array, Strided, as_tuple
 from .views import VIEW_ATTRIBUTES, VIEW_METHODS, derive_view
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class AsyncSelection(np.lib.mixins.NDArrayOperatorsMixin):
             self._fetch = functools.partial(fetch_masked, array, mask)
             self._assign = functools.partial(assign_masked, array, mask)
         else:
-            selection = select_rows(array, key)
+            selection = select_rows(array.layout, key)
             self.shape, self.dtype = selection.shape, selection.rows.dtype
             self._fetch = functools.partial(array._fetch_rows, selection)
             self._assign = functools.partial(assign_rows, array, selection)
@@ -108,14 +108,11 @@ class AsyncGridArray(ArrayBase):
     would have to read without ``await``, such as ``a + 1``, raise TypeError.
     """
 
-    grid: Grid
-    region: Region | None
-    _is_async = True
-
     def __init__(
         self, grid: Grid, address: int, shape: int | Sequence[int], dtype: Any, region: Region | None = None
     ) -> None:
-        self._open(grid, address, shape, dtype, region)
+        layout = Strided.place(grid.config, address, shape, dtype)
+        self._open(layout, AsyncGridStore(grid, region, layout))
 
     async def read(self, *, out: np.ndarray[Any, Any] | None = None) -> Any:
         """Like :meth:`mcomp.GridArray.read`."""
@@ -137,22 +134,14 @@ class AsyncGridArray(ArrayBase):
         await update_at(self, np.add, key, values)
 
     def __getitem__(self, key: Any) -> Any:
+        key = resolve_key(key, self.ndim)
         if is_advanced(key):
             return AsyncSelection(self, key)
         view = self._view(key)
         view.__class__ = _AsyncSlice
         return view
 
-    def __deepcopy__(self, _memo: Any = None) -> AsyncGridArray:
-        warnings.warn(
-            "with asyncio a copy of an array still refers to the grid: use await a.read() for an independent one",
-            RuntimeWarning,
-            stacklevel=3,
-        )
-        return self
-
-    __copy__ = __deepcopy__
-
+    __copy__ = __deepcopy__ = _refuse
     __array__ = __bool__ = __contains__ = _refuse
     __array_ufunc__: Any = _refuse_ufunc
     __array_function__ = _refuse_function
@@ -187,19 +176,8 @@ class SnapshotArray(GridArray):
     """A read-only C-order array in a snapshot. Created by :meth:`mcomp.Snapshot.array` and
     :meth:`mcomp.Grid.snapshot_array`. Slices are views, like those of a :class:`GridArray` with ``views=True``."""
 
-    _is_writable = False
-
     def __init__(self, snapshot: Snapshot, address: int, shape: int | Sequence[int], dtype: Any) -> None:  # pylint: disable=super-init-not-called
-        self.snapshot = snapshot
-        self.views = True
-        self.lay_out(snapshot, address, shape, dtype)
-
-    async def _fetch(self, out: Array | None = None) -> Array:
-        found = check_out(self.shape, self.dtype, out)
-        for buffers in self.reading(found):
-            for address, view in sorted(buffers, key=lambda buffer: buffer[0]):  # unpacks each chunk only once
-                self.snapshot.readinto(address, view)
-        return found
+        self._open(Strided.place(snapshot, address, shape, dtype), FileStore(snapshot))
 
     def memory(self) -> np.ndarray[Any, Any]:
         """Always raises TypeError: a snapshot cannot be mapped like a node's memory."""

@@ -31,7 +31,7 @@ VIEW_FUNCTIONS = READ_ONLY_VIEWS | frozenset(
 
 def create_stand_in(layout: Strided) -> Array:
     """Returns a NumPy array of zeros with this layout. It must not be written to."""
-    start, end = layout._extent()
+    start, end = layout.extent()
     if sys.platform == "win32":
         mapping = mmap.mmap(-1, end - start + 1)
     else:  # a read-only mapping may be larger than the machine's memory
@@ -42,7 +42,7 @@ def create_stand_in(layout: Strided) -> Array:
 def derive_view(array: ArrayBase, operation: Callable[[Array], Any], name: str = "") -> Any:
     """Returns the view, or the sequence of views, that the operation gives. Returns None if NumPy would copy. `name` is
     NumPy's name for the operation."""
-    stand_in = create_stand_in(array)
+    stand_in = create_stand_in(array.layout)
 
     def convert(found: Any) -> Any:
         if isinstance(found, (list, tuple)):
@@ -51,7 +51,7 @@ def derive_view(array: ArrayBase, operation: Callable[[Array], Any], name: str =
         if found.__class__ is not np.ndarray or (found.size and not np.may_share_memory(found, stand_in)):
             return None
         offset = found.ctypes.data - stand_in.ctypes.data if found.size else 0
-        view = array._part(Strided._create(array.address + offset, found.shape, found.strides, found.dtype))
+        view = array._part(Strided.create(array.address + offset, found.shape, found.strides, found.dtype))
         if name in READ_ONLY_VIEWS:
             view.setflags(write=False)
         return view
@@ -70,7 +70,11 @@ class Flags:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        return self._array._is_writable if name == "writeable" else getattr(create_stand_in(self._array).flags, name)
+        return (
+            self._array._is_writable
+            if name == "writeable"
+            else getattr(create_stand_in(self._array.layout).flags, name)
+        )
 
     def __setattr__(self, name: str, value: bool) -> None:
         if name != "writeable":
@@ -78,7 +82,7 @@ class Flags:
         self._array.setflags(write=value)
 
     def __getitem__(self, name: Any) -> Any:
-        return self.writeable if name in ("W", "WRITEABLE") else create_stand_in(self._array).flags[name]
+        return self.writeable if name in ("W", "WRITEABLE") else create_stand_in(self._array.layout).flags[name]
 
     def __repr__(self) -> str:
         return "".join(f"  {name} : {self[name]}\n" for name in ("C_CONTIGUOUS", "F_CONTIGUOUS", "WRITEABLE"))

@@ -108,10 +108,11 @@ class Region(RegionBase):
         return Watch(self.grid, self.address(offset, length), length, self)
 
     def array(self, *, views: bool = True) -> GridArray:
-        """Return the region as an array, like :meth:`mcomp.Grid.array` but with views by default. An untyped region is
-        an array of bytes."""
+        """Return the region as an array, like :meth:`mcomp.Grid.array` but with views by default. It has the region's
+        current shape, and keeps it. An untyped region is an array of bytes."""
         from .._arrays.array import GridArray
 
+        self.refresh()
         info = self.info
         return GridArray(
             self.grid,

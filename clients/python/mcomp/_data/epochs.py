@@ -145,7 +145,7 @@ def transfer(
             if error.unknown:
                 raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
             if write:
-                extents, prepared = _clip_buffers(extents, error.not_done), None
+                extents, prepared = clip_buffers(extents, error.not_done), None
             retries = yield from retries.pause(error)
 
 
@@ -156,7 +156,7 @@ def transfer_call(config: Config, extents: Buffers, write: bool, epochs: Epochs)
     return multi(config, () if write else extents, extents if write else (), epochs)
 
 
-def _clip_buffers(extents: Buffers, ranges: Ranges) -> Buffers:
+def clip_buffers(extents: Buffers, ranges: Ranges) -> Buffers:
     """Returns the parts of the buffers that overlap the ranges, which must be disjoint."""
     remaining, ranges = [], sorted(ranges)
     starts = [start for start, _ in ranges]

@@ -11,7 +11,6 @@ import json
 import re
 import sys
 from collections.abc import Iterable
-from contextvars import ContextVar
 from itertools import chain, compress
 from operator import methodcaller
 from types import ModuleType
@@ -32,7 +31,6 @@ TAGS = {"data": b"\x0a", "text": b"\x12", "json": b"\x2a"}  # protobuf tags of a
 DATA_TAG, TEXT_TAG = TAGS["data"][0], TAGS["text"][0]
 COPIED_BYTES_MAX = 32768  # copying a longer value into each enclosing message costs more than a Rope
 Value = wire.MESSAGES["mcomp.v1.Value"]
-is_serializing = ContextVar("is_serializing", default=False)  # true while a serializer converts a value to be stored
 NUMPY_TYPES = {"b": bool, "i": int, "u": int, "f": float}  # by dtype.kind
 
 
@@ -229,11 +227,7 @@ class Codec:
 
     def dump(self, value: Any) -> Any:
         """Applies the serializer to an argument of the function encode()."""
-        token = is_serializing.set(True)
-        try:
-            return value if self.serializer is None else self.serializer.dumps(value)
-        finally:
-            is_serializing.reset(token)
+        return value if self.serializer is None else self.serializer.dumps(value)
 
     def load(self, stored: Any) -> Any:
         """Applies the serializer to a result of the function decode()."""
