@@ -19,6 +19,8 @@ UPGRADE_STEPS = [
     ("locks", r"\.watchLock\((target|place)\)", r'[typeof \1 === "string" ? "watchLock" : "watchLockAt"](\1)'),
     ("locks", r'grid!\.lock\("some\+4"\),', ""),  # a name now
     ("", r"repeat\(\(1 << 20\) \+ 1\)", "repeat((16 << 20) + 1)"),  # the first is not too long now
+    ("batches", r"Uint8Array\(\(1 << 20\) \+ 1\)", "Uint8Array((16 << 20) + 1)"),
+    ("jobs", r"repeat\(MIB \+ 1\)", "repeat(16 * MIB + 1)"),
     ("dictionary", r"(3, \{perMs: 1e9)\}", r"\1, strict: false}"),
     # These use the client's own allocator.
     ("regions", r"if \(vector\.taken\)", "if (false)"),
