@@ -594,6 +594,10 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
              "'mcomp snapshot now'");
         return;
     }
+    if (backup_is_abandoned(config, last->round, cli_timeout_ms(doctor->cli))) {
+        find(doctor, GRADE_HINT, "snapshots", "a restore or reset has abandoned the last one, so no recovery would use it: take one with 'mcomp snapshot now'");
+        return;
+    }
     uint64_t age_ns = now_ns > last->cut_utc_ns ? now_ns - last->cut_utc_ns : 0;
     bool old = !doctor->cli->connect && config->snapshot.interval_ns && age_ns > 3 * config->snapshot.interval_ns; /* only the file has the interval */
     find(doctor, old ? GRADE_HINT : GRADE_OK, "snapshots", "the last one is %s old%s; check it with 'mcomp snapshot verify'",

@@ -106,3 +106,24 @@ void backup_count_check(struct findings *findings, const struct machines *machin
                       "%" PRIu32 " older %s on fewer machines than snapshot.copies asks for: run 'mcomp machine check'",
                       found.older, found.older == 1 ? "one is" : "ones are");
 }
+
+bool backup_is_abandoned(const struct config *config, uint32_t round, uint32_t timeout_ms)
+{
+    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
+    const exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
+    const uint32_t nodes = config_node_count(config);
+    struct node_query *queries = calloc(nodes, sizeof *queries);
+    if (!queries)
+        return false;
+    query_all_nodes(queries, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST,
+                    timeout_ms * UINT64_C(1000000));
+    size_t count = 0;
+    struct file_copy *copies = listing_merge(queries, nodes, &count);
+    bool is_abandoned = false;
+    for (size_t i = 0; copies && i < count; i++)
+        is_abandoned |= copies[i].file->abandoned && copies[i].file->header && copies[i].file->header->round == round;
+    free(copies);
+    node_query_close(queries, nodes);
+    free(queries);
+    return is_abandoned;
+}

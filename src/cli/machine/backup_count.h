@@ -12,4 +12,7 @@
 void backup_count_check(struct findings *findings, const struct machines *machines, uint32_t newest_round,
                         uint32_t timeout_ms);
 
+/** Returns true if a node lists the snapshot of this round as abandoned, so that no recovery would use it. Blocks. */
+bool backup_is_abandoned(const struct config *config, uint32_t round, uint32_t timeout_ms);
+
 #endif

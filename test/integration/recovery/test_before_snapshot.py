@@ -116,6 +116,19 @@ class BeforeNextSnapshot(unittest.TestCase):
                 self.assertEqual(read_image(grid)[:K], old)
                 grid.start_snapd()
 
+    def test_doctor_does_not_count_an_abandoned_snapshot(self) -> None:
+        with Grid(nodes=1, segment_size=K, snapd=True) as grid:
+            fill(grid, b"old")
+            snapshot(grid)
+            grid.kill_snapd(0)
+            grid.kill(0)
+            self.assertEqual(grid.run("--reset").returncode, 0)
+            grid.start()
+            grid.start_snapd()
+            wait_until(lambda: b"has abandoned the last one" in grid.mcomp("doctor", check=False).stdout)
+            snapshot(grid)
+            self.assertNotIn(b"abandoned", grid.mcomp("doctor", check=False).stdout)
+
     def test_snapshot_after_a_reset_replaces_the_old_ones(self) -> None:
         with Grid(nodes=1, segment_size=K, snapd=True) as grid:
             fill(grid, b"old")
