@@ -79,12 +79,12 @@ static enum cli_exit check_fields(const struct cli *cli, const struct restore_pa
 static enum cli_exit check_layout(const struct cli *cli, const struct restore_part *part,
                                   const struct mcomp_region_info *info, const struct mcomp_region_info *live)
 {
-    char now[REGION_LAYOUT_TEXT_BYTES], then[REGION_LAYOUT_TEXT_BYTES], remedy[64] = "";
+    char now[REGION_LAYOUT_TEXT_BYTES], then[REGION_LAYOUT_TEXT_BYTES], remedy[MCOMP_REGION_NAME_BYTES + 64] = "";
     if (region_has_same_rows(live, info)) {
         if (live->bytes == info->bytes || part->length != ARG_ALL)
             return CLI_DONE;
         if (live->bytes < info->bytes)
-            snprintf(remedy, sizeof remedy, ", grow it to %" PRIu64 " bytes, or give a length", info->bytes);
+            snprintf(remedy, sizeof remedy, ", or 'mcomp region grow %s %" PRIu64 "'", info->name, info->bytes);
         else
             snprintf(remedy, sizeof remedy, ", or keep the rest by giving the length %" PRIu64,
                      info->bytes - part->location.address);

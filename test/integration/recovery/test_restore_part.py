@@ -140,7 +140,7 @@ class ChangedLayout(unittest.TestCase):
                 self.assert_refused("run 'mcomp region drop a' first", "a", 16)
         self.grid.mcomp("region", "drop", "a")
         self.create("a", "--type f4 --shape 5x4", b"n")
-        self.assert_refused("grow it to 160 bytes", "a")
+        self.assert_refused("mcomp region grow a 160", "a")
         self.grid.mcomp("region", "grow", "a", 160)
         self.restore("a")
         self.assertEqual(self.read("a"), b"o" * 160)
