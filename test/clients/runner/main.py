@@ -80,8 +80,8 @@ class Runner:
         mode = {"strict": step["strict"]} if "strict" in step else {}
         return self.grids[step["grid"]].limiter(step["name"], step["limit"], per=seconds(step, "per_ms"), **mode)
 
-    def if_version(self, step: Step) -> Any:
-        return self.version if step.get("if_version") else None
+    def if_version(self, step: Step) -> dict[str, Any]:
+        return {"if_version": self.version} if step.get("if_version") else {}
 
     def queue(self, step: Step) -> Any:
         return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts", 5), lease=TIMEOUT_S)
@@ -112,7 +112,7 @@ class Runner:
             expire=seconds(step, "expire_ms"),
             if_absent=step.get("if_absent", False),
             if_present=step.get("if_present", False),
-            if_version=self.if_version(step),
+            **self.if_version(step),
             keep_expiry=step.get("keep_expiry", False),
         )
 
@@ -124,7 +124,7 @@ class Runner:
         return self.dict(step).pop(untag(step["key"]))
 
     def op_remove(self, step: Step, txn: Any = None) -> Any:
-        return self.call(txn, self.dict(step), "delete", untag(step["key"]), if_version=self.if_version(step))
+        return self.call(txn, self.dict(step), "delete", untag(step["key"]), **self.if_version(step))
 
     def op_check(self, step: Step, txn: Any) -> Any:
         return txn.check(self.dict(step), untag(step["key"]), self.version)

@@ -14,8 +14,7 @@ from released_tests import TOP, ReleasedTests, checkout, excluded, run, upgrade_
 from lib import case
 
 UPGRADE_STEPS = [
-    ("", r"mcomp\._data\.regions\.time", "mcomp._data.driver.time"),  # a private name
-    ("", r"\.lock(\(|, )(?=\d|K\b|place\b|address\b)", r".lock_at\1"),
+    ("(?!test_bursts)", r"\.lock(\(|, )(?=\d|K\b|place\b|address\b)", r".lock_at\1"),
     ("", r'lock, "some\+4"\)', 'lock, "some+08")'),  # the first is a name now
     ("", r'"x" \* \(\(1 << 20\) \+ 1\)\)', '"x" * (4 << 20))'),  # the first is not too long now
     # These create the regions of structures themselves.
