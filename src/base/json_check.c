@@ -27,7 +27,7 @@ static uint8_t peek_char(const struct json_scanner *in)
 /** Consumes the next character if it is `expected`. */
 static bool accept_char(struct json_scanner *in, char expected)
 {
-    if (peek_char(in) != expected)
+    if (peek_char(in) != (uint8_t)expected)
         return false;
     in->at++;
     return true;

@@ -10,7 +10,7 @@ import unittest
 import urllib.request
 
 from cli import run, start
-from lib import case, wire
+from lib import case
 from lib.grid import Grid, Port, neighbours
 from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until

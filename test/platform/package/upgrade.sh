@@ -62,7 +62,7 @@ check_refusal_for_old_client() {
 import pathlib, sys
 from lib.wire import Connection
 with Connection(("10.0.0.1", 7100), hello=False) as node:
-    assert node.call("hello", protocol_version=1, program="billing")["status"] == "OK"
+    assert node.call("hello", protocol_version=1, program="billing", supports_growth=False)["status"] == "OK"
     pathlib.Path("connected").touch()
     sys.stdin.read()
 pathlib.Path("connected").unlink()')
