@@ -28,7 +28,7 @@ from measure import find_server, first_line, machine, program, redis_server, tod
 
 BATCH_ROWS, BATCHES = 4096, 256  # the rows of all batches exceed the CPU's caches
 PEERS = ("Ray", "Redis")
-GATHER_GOALS, ADD_GOALS = {"mcomp": 3.0}, {"mcomp": 3.0, "mcomp, durable": 1.0}
+ADD_GOALS, READ_GOALS, WRITE_GOALS = {"mcomp": 3.0, "mcomp, durable": 1.0}, {"mcomp": 2.0}, {"mcomp": 1.2}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,8 +52,8 @@ class Work:
 
 
 WORKS = (
-    Work("gather", "gather", goals=GATHER_GOALS),
-    Work("gather, Zipf, 4 clients", "gather", 4, is_zipf=True, goals=GATHER_GOALS),
+    Work("gather", "gather", goals={"mcomp": 15.0, "mcomp, TCP": 4.0}),
+    Work("gather, Zipf, 4 clients", "gather", 4, is_zipf=True, goals={"mcomp": 3.0}),
     Work("add_at", "add", goals=ADD_GOALS),
     Work("add_at, 4 clients", "add", 4, goals=ADD_GOALS),
     Work("add_at, Zipf", "add", is_zipf=True, goals=ADD_GOALS),
@@ -62,12 +62,12 @@ WORKS = (
     Work("add_at, counters", "add", 1, "counters", goals=ADD_GOALS),
     Work("add_at, counters, Zipf, 4 clients", "add", 4, "counters", is_zipf=True, goals=ADD_GOALS),
     Work("sum", "sum", rows=ROWS, goals={"mcomp": 0.9}),
-    Work("+=", "increment", rows=ROWS, goals={"mcomp": 0.35}),
-    Work("read 1 MiB", "read", rows=MIB_ROWS),
-    Work("read 64 MiB", "read", rows=64 * MIB_ROWS),
-    Work("write 1 MiB", "write", rows=MIB_ROWS),
+    Work("+=", "increment", rows=ROWS, goals={"mcomp": 0.75}),
+    Work("read 1 MiB", "read", rows=MIB_ROWS, goals=READ_GOALS),
+    Work("read 64 MiB", "read", rows=64 * MIB_ROWS, goals=READ_GOALS),
+    Work("write 1 MiB", "write", rows=MIB_ROWS, goals=WRITE_GOALS),
     Work("write 1 MiB, 4 clients", "write", 4, rows=MIB_ROWS),
-    Work("write 64 MiB", "write", rows=64 * MIB_ROWS),
+    Work("write 64 MiB", "write", rows=64 * MIB_ROWS, goals=WRITE_GOALS),
     Work("write 64 MiB, 4 clients", "write", 4, rows=64 * MIB_ROWS),
     Work("read from a checkpoint", "load", rows=ROWS),
 )

@@ -119,14 +119,14 @@ class SharedMemory(LocalTables, Store):
 
 
 class Mcomp(Store):
-    """A grid with one copy, no journal and no periodic snapshots. Clients use Unix sockets."""
+    """A grid with one copy, no journal and no periodic snapshots. Clients read directly, and use Unix sockets."""
 
     GRID_OPTIONS = {
         "nodes": SHARDS,
         "segment_size": f"{SHARD_MIB}MiB",
         "snapd": True,
     }
-    USES_UNIX_SOCKETS = "yes"
+    IS_LOCAL = "yes"
 
     @classmethod
     def create_grid(cls) -> Grid:
@@ -141,7 +141,7 @@ class Mcomp(Store):
         return config
 
     def __init__(self, config: str) -> None:
-        os.environ["MCOMP_UNIX"] = self.USES_UNIX_SOCKETS
+        os.environ["MCOMP_LOCAL"] = self.IS_LOCAL
         self.grid = mcomp.Grid(config, timeout=60)
         self.tables = {table: self.grid.region(table).array() for table in TABLES}
 
@@ -171,7 +171,7 @@ class Mcomp(Store):
 
 
 class McompOverTcp(Mcomp):
-    USES_UNIX_SOCKETS = "no"
+    IS_LOCAL = "no"
 
 
 class JournaledGrid(ReplicatedGrid):

@@ -1,16 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** The kernels of Update and Reduce on arbitrary bytes: they stay in bounds, and give the same results as when they get
- *  one element at a time. Input: the operation, type, operand type, repetitions and number of operands, then the data.
- */
+/** The kernels of Update and Reduce on arbitrary bytes, axes and masks: they stay in bounds, leave the gaps alone, and
+ *  give the same results as when they get one element at a time. Input: the bytes of the enum below, then the data. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/err.h"
+#include "base/le.h"
 #include "storage/segment/numeric/kernels.h"
 
-enum { OP, TYPE, OPERAND_TYPE, REPEATS, OPERANDS, HEADER_BYTES };
+#define FUZZ_AXES 3u
+
+enum { OP, TYPE, OPERAND_TYPE, REPEATS, OPERANDS, AXES, MARKS, SHAPE, HEADER_BYTES = SHAPE + 2 * FUZZ_AXES };
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count);
+
+/** Where the element with some number in C order is. */
+struct location {
+    uint64_t offset, marked, unmarked;
+};
+
+static struct location locate(const struct axes *axes, uint64_t number)
+{
+    struct location found = {0};
+    uint64_t steps[2] = {1, 1};
+    for (uint32_t i = axes->count; i-- > 0;) {
+        const struct axis *axis = &axes->axis[i];
+        uint64_t index = number % axis->count;
+        number /= axis->count;
+        found.offset += index * axis->stride;
+        *(axis->is_marked ? &found.marked : &found.unmarked) += index * steps[axis->is_marked];
+        steps[axis->is_marked] *= axis->count;
+    }
+    return found;
+}
 
 static bool is_nan(enum number_type type, const uint8_t *element)
 {
@@ -23,59 +45,178 @@ static bool is_nan(enum number_type type, const uint8_t *element)
     return infinity[type] && (bits & ~(UINT64_C(1) << (8 * number_bytes(type) - 1))) > infinity[type];
 }
 
-static void check_update(const struct numeric_update *update, uint64_t repeats, const uint8_t *data, uint64_t length)
+/* ---- Update ---- */
+
+struct undo_check {
+    const uint8_t *old, *row, *undo;
+    uint64_t length, saved;
+};
+
+/** Implements kernels_saved. Rolling back must have been possible all the time. */
+static void check_saved(void *arg, uint64_t bytes)
 {
-    uint64_t size = number_bytes(update->type), operand_size = number_bytes(update->operand_type);
-    const struct txn_item row = {.length = length, .repeats = repeats}, element = {.length = size, .repeats = 1};
-    uint8_t *found = malloc(length), expected[sizeof(uint64_t)];
-    MC_ASSERT(found);
-    uint32_t exceptions = kernels_update(update, &row, 1, data, 0, found), expected_exceptions = 0;
-    for (uint64_t at = 0; at < length; at += size) {
-        memcpy(expected, data + at, size);
-        for (uint64_t i = 0; i < repeats; i++) {
-            struct numeric_update single = *update;
-            single.operands += (i * length + at) / size * operand_size % update->operand_bytes;
-            single.operand_bytes = operand_size;
-            expected_exceptions |= kernels_update(&single, &element, 1, expected, 0, expected);
-        }
-        MC_ASSERT(memcmp(found + at, expected, size) == 0 ||
-                  (is_nan(update->type, found + at) && is_nan(update->type, expected)));
-    }
-    /* Whether a signalling NaN raises an exception depends on the instruction. */
-    MC_ASSERT(((exceptions ^ expected_exceptions) & NUMERIC_OVERFLOW) == 0);
-    free(found);
+    struct undo_check *check = arg;
+    uint64_t before = check->saved;
+    MC_ASSERT(bytes > before && bytes <= check->length && memcmp(check->undo, check->old, bytes) == 0);
+    MC_ASSERT(memcmp(check->row + before, check->old + before, check->length - before) == 0);
+    check->saved = bytes;
 }
 
-static void check_reduce(enum reduce_op op, enum number_type type, const uint8_t *data, uint64_t length)
+/** Updates `row` one element at a time. `selected` gets a 1 at the offset of each. */
+static uint32_t update_singly(const struct numeric_update *update, uint64_t repeats, uint8_t *row, uint64_t length,
+                              uint8_t *selected)
 {
-    uint64_t size = number_bytes(type), found, part, sum = 0;
-    bool is_an_element = false;
-    (void)kernels_reduce(op, type, data, length, &found);
-    for (uint64_t at = 0; at < length; at += size) {
-        (void)kernels_reduce(op, type, data + at, size, &part);
-        sum += part;
-        is_an_element |= part == found;
+    uint64_t size = number_bytes(update->type), operand_size = number_bytes(update->operand_type);
+    uint64_t elements = update->axes ? update->axes->elements : length / size;
+    const struct txn_item element = {.length = size, .repeats = 1};
+    uint32_t exceptions = 0;
+    for (uint64_t i = 0; i < elements * repeats; i++) {
+        struct location at = update->axes ? locate(update->axes, i) : (struct location){i % elements * size, i, 0};
+        const struct numeric_update single = {update->op, update->type, update->operand_type,
+                                              .operands =
+                                                  update->operands + at.marked * operand_size % update->operand_bytes,
+                                              .operand_bytes = operand_size};
+        uint8_t result[sizeof(uint64_t)];
+        if (update->mask && !(update->mask[i / 8] >> i % 8 & 1))
+            continue;
+        exceptions |= kernels_update(&single, &element, 1, row + at.offset, 0, result);
+        memcpy(row + at.offset, result, size);
+        selected[at.offset] = 1;
     }
-    if (op == REDUCE_MINIMUM || op == REDUCE_MAXIMUM)
-        MC_ASSERT(is_an_element);
-    else if (op == REDUCE_NONZERO || (op == REDUCE_SUM && number_is_integer(type)))
-        MC_ASSERT(found == sum);
+    return exceptions;
+}
+
+static void check_update(const struct numeric_update *update, uint64_t repeats, const uint8_t *data, uint64_t length)
+{
+    const struct txn_item row = {.length = length, .repeats = repeats};
+    uint8_t *found = malloc(length), *expected = malloc(length), *undo = malloc(length), *selected = calloc(length, 1);
+    MC_ASSERT(found && expected && undo && selected);
+    uint32_t exceptions = update_singly(update, repeats, memcpy(expected, data, length), length, selected);
+    for (int is_in_place = 0; is_in_place <= (repeats == 1); is_in_place++) {
+        struct undo_check check = {data, memcpy(found, data, length), undo, length, 0};
+        if (!is_in_place)
+            memset(found, 0, length);
+        uint32_t raised = is_in_place ? kernels_update_in_place(update, found, length, undo, check_saved, &check)
+                                      : kernels_update(update, &row, 1, data, 0, found);
+        for (uint64_t at = 0; at < length; at++) {
+            if (selected[at] && is_nan(update->type, found + at) && is_nan(update->type, expected + at))
+                at += number_bytes(update->type) - 1;
+            else
+                MC_ASSERT(found[at] == expected[at]);
+        }
+        /* Whether a signalling NaN raises an exception depends on the instruction. */
+        MC_ASSERT(((raised ^ exceptions) & ~(uint32_t)NUMERIC_INVALID) == 0);
+    }
+    free(found);
+    free(expected);
+    free(undo);
+    free(selected);
+}
+
+/* ---- Reduce ---- */
+
+/** Subtracts one element's part from the results of an exact sum, and checks its part in other results. Returns true
+ *  if it is the extreme. */
+static bool account_for(const struct numeric_reduction *reduction, const uint8_t *element, struct location at,
+                        uint8_t *results, uint8_t *part)
+{
+    struct numeric_reduction single = *reduction;
+    uint64_t size = number_bytes(reduction->type), range[] = {1, size};
+    uint8_t *result = results + at.marked * sizeof(uint64_t);
+    MC_ASSERT(!axes_parse(&single.axes, (const uint8_t *)range, 2, 0, (uint32_t)size));
+    (void)kernels_reduce(&single, element, part);
+    if (reduction->op == REDUCE_COPY) {
+        MC_ASSERT(memcmp(results + at.marked * size, element, size) == 0);
+        return true;
+    }
+    if (reduction->op == REDUCE_ARGMIN || reduction->op == REDUCE_ARGMAX)
+        return le64_get(result + reduction->axes.marked_elements * sizeof(uint64_t)) == at.unmarked &&
+               (le64_get(part) == le64_get(result) || is_nan(reduction->type, element) || !(le64_get(part) << 1));
+    if (reduction->op == REDUCE_MINIMUM || reduction->op == REDUCE_MAXIMUM)
+        return le64_get(part) == le64_get(result);
+    for (uint64_t i = 0; i < kernels_result_bytes(&single); i += sizeof(uint64_t))
+        le64_put(result + i, le64_get(result + i) - le64_get(part + i));
+    return true;
+}
+
+static void check_reduce(const struct numeric_reduction *reduction, const uint8_t *data)
+{
+    const struct axes *axes = &reduction->axes;
+    uint64_t bytes = kernels_result_bytes(reduction);
+    uint8_t *results = malloc(bytes), *part = malloc(bytes + 2 * sizeof(uint64_t));
+    bool *is_explained = calloc(axes->marked_elements, sizeof *is_explained);
+    MC_ASSERT(results && part && is_explained);
+    (void)kernels_reduce(reduction, data, results);
+    for (uint64_t i = 0; i < axes->elements; i++) {
+        struct location at = locate(axes, i);
+        is_explained[at.marked] |= account_for(reduction, data + at.offset, at, results, part);
+    }
+    for (uint64_t i = 0; i < axes->marked_elements; i++)
+        MC_ASSERT(is_explained[i]);
+    bool is_exact = reduction->op == REDUCE_NONZERO || reduction->op == REDUCE_HISTOGRAM ||
+                    (reduction->op == REDUCE_SUM && number_is_integer(reduction->type));
+    for (uint64_t i = 0; is_exact && i < bytes; i++)
+        MC_ASSERT(results[i] == 0);
+    free(results);
+    free(part);
+    free(is_explained);
+}
+
+/* ---- the input ---- */
+
+/** Derives axes from the header. Returns false if their elements are not within `available` bytes. */
+static bool choose_axes(struct axes *axes, const uint8_t *header, uint32_t marks, uint64_t available)
+{
+    uint64_t words[2 * FUZZ_AXES], size = number_bytes(header[TYPE]), extent = size;
+    size_t count = header[AXES] % (FUZZ_AXES + 1);
+    for (size_t i = count; i-- > 0;) {
+        words[2 * i] = 1 + (uint64_t)header[SHAPE + 2 * i] * header[SHAPE + 2 * i] / 16;
+        words[2 * i + 1] = extent + (header[SHAPE + 2 * i + 1] & 1 ? header[SHAPE + 2 * i + 1] : 0);
+        extent += (words[2 * i] - 1) * words[2 * i + 1];
+    }
+    if (count == 0) {
+        words[0] = available / size;
+        words[1] = size;
+    }
+    MC_ASSERT(!axes_parse(axes, (const uint8_t *)words, count ? 2 * count : 2, marks % (1u << count), (uint32_t)size));
+    return axes->extent <= available;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t count)
 {
-    if (count < HEADER_BYTES + sizeof(uint64_t))
+    if (count < HEADER_BYTES + 2 * sizeof(uint64_t))
         return 0;
-    uint64_t available = count - HEADER_BYTES, length = available - available % number_bytes(bytes[TYPE]);
-    uint64_t operand_size = number_bytes(bytes[OPERAND_TYPE]);
-    uint64_t operand_bytes =
-        (1 + (uint64_t)bytes[OPERANDS] * bytes[OPERANDS] % (available / operand_size)) * operand_size;
-    const uint8_t *end = bytes + count; /* both ranges end there, so that the sanitizer sees an overrun */
-    const struct numeric_update update = {bytes[OP], bytes[TYPE], bytes[OPERAND_TYPE], end - operand_bytes,
-                                          operand_bytes};
-    if (kernels_can_update(&update))
-        check_update(&update, 1 + bytes[REPEATS] % 4, end - length, length);
-    if (kernels_can_reduce(bytes[OP], bytes[TYPE]))
-        check_reduce(bytes[OP], bytes[TYPE], end - length, length);
+    const uint8_t *end = bytes + count; /* all ranges end there, so that the sanitizer sees an overrun */
+    uint64_t available = count - HEADER_BYTES, operand_size = number_bytes(bytes[OPERAND_TYPE]);
+    uint64_t operands = 1 + (uint64_t)bytes[OPERANDS] * bytes[OPERANDS] % (available / operand_size);
+    struct axes axes;
+    (void)axes_parse(&axes, bytes + HEADER_BYTES, available / sizeof(uint64_t) % 18, bytes[MARKS], 1);
+    if (!choose_axes(&axes, bytes, bytes[MARKS], available))
+        return 0;
+    bool has_axes = bytes[AXES] % (FUZZ_AXES + 1) > 0;
+    uint64_t operand_bytes = (has_axes ? axes.marked_elements : operands) * operand_size;
+    struct numeric_update update = {bytes[OP],
+                                    bytes[TYPE],
+                                    bytes[OPERAND_TYPE],
+                                    .operand_bytes = operand_bytes,
+                                    .axes = has_axes ? &axes : NULL,
+                                    .mask = has_axes && bytes[REPEATS] & 1 ? end - (axes.elements + 7) / 8 : NULL};
+    if (kernels_can_update(&update) && operand_bytes <= available) {
+        update.operands = end - operand_bytes;
+        check_update(&update, has_axes ? 1 : 1 + bytes[REPEATS] % 4, end - axes.extent, axes.extent);
+    }
+
+    struct numeric_reduction reduction = {.op = bytes[OP], .type = bytes[TYPE]};
+    uint32_t marks = reduction.op == REDUCE_COPY ? UINT8_MAX : reduction.op == REDUCE_HISTOGRAM ? 0 : bytes[MARKS];
+    (void)choose_axes(&reduction.axes, bytes, marks, available);
+    reduction.operand_count = reduction.op == REDUCE_DOT          ? axes.elements / axes.marked_elements
+                              : reduction.op == REDUCE_DEVIATIONS ? axes.marked_elements
+                              : reduction.op == REDUCE_HISTOGRAM  ? 2 + bytes[OPERANDS] % 16u
+                                                                  : 0;
+    if (kernels_can_reduce(reduction.op, reduction.type) && (has_axes || reduction.op != REDUCE_COPY) &&
+        reduction.operand_count * sizeof(double) <= available) {
+        reduction.operands = end - reduction.operand_count * sizeof(double);
+        check_reduce(&reduction, end - axes.extent);
+    }
     return 0;
 }

@@ -89,6 +89,7 @@ endfunction()
 
 mcomp_integration_test(basics 1800 address)
 mcomp_integration_test(numeric 1800 address thread)
+mcomp_integration_test(shared_buffer 1800 address)
 mcomp_integration_test(oplog 1800 address thread)
 mcomp_integration_test(health 1800)
 mcomp_integration_test(concurrency 1800 thread)

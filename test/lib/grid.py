@@ -501,3 +501,11 @@ class Grid:
             with open(self.path(name), "rb") as file:
                 lines = file.read().decode("utf-8", "replace").splitlines()
             print(f"---- {name} ({len(lines)} lines, the last of them)", *lines[-100:], sep="\n", file=sys.stderr)
+
+
+class JournaledGrid(Grid):
+    """A grid with one copy and a journal."""
+
+    def config_text(self, *arguments, **options):
+        journal = 'journal = "always"\njournal_directory = "journal"\njournal_reserve = false\n'
+        return super().config_text(*arguments, **options) + journal

@@ -67,6 +67,14 @@ static inline void wire_same_update(const struct wire_txn *left, const struct wi
     WIRE_SAME(a->arithmetic.type, b->arithmetic.type);
     WIRE_SAME(a->arithmetic.operand_type, b->arithmetic.operand_type);
     wire_same_bytes(a->arithmetic.operands, a->arithmetic.operand_bytes, b->arithmetic.operands, b->arithmetic.operand_bytes);
+    wire_same_bytes(a->arithmetic.mask, a->mask_bytes, b->arithmetic.mask, b->mask_bytes);
+    const struct axes *axes = a->arithmetic.axes, *other = b->arithmetic.axes;
+    WIRE_SAME(axes ? axes->count : 0, other ? other->count : 0);
+    for (uint32_t i = 0; axes && i < axes->count; i++) {
+        WIRE_SAME(axes->axis[i].count, other->axis[i].count);
+        WIRE_SAME(axes->axis[i].stride, other->axis[i].stride);
+        WIRE_SAME(axes->axis[i].is_marked, other->axis[i].is_marked);
+    }
     WIRE_SAME(a->length, b->length);
     WIRE_SAME(a->address_count, b->address_count);
     WIRE_SAME(a->has_too_many, b->has_too_many);
@@ -92,6 +100,8 @@ static inline void wire_same_txn(const struct wire_txn *left, const struct wire_
         wire_same_id(&left->more[i], &right->more[i]);
     wire_same_items(left, right);
     wire_same_update(left, right);
+    WIRE_SAME(left->is_rows, right->is_rows);
+    WIRE_SAME(left->problem == right->problem, true);
     WIRE_SAME(left->participant_count, right->participant_count);
     for (uint32_t i = 0; i < left->participant_count; i++) {
         WIRE_SAME(left->participants[i].node, right->participants[i].node);

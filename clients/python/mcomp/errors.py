@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import errno
+import threading
 from typing import Any, NamedTuple, Optional
 from collections.abc import Sequence
 
@@ -231,6 +232,12 @@ class StepRefused(CompareFailed):
 
 class Conflict(Aborted):
     """Other transactions, or a snapshot, were in the way at each attempt; nothing was changed."""
+
+
+class BrokenBarrier(Error, threading.BrokenBarrierError):
+    """A party's wait at the barrier has timed out, or the barrier was aborted or reset."""
+
+    status = Status.ABORTED
 
 
 class ConfigError(Error, ValueError):

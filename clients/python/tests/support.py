@@ -5,6 +5,7 @@ import os
 import pathlib
 import signal
 import sys
+from unittest import mock
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 VECTORS = ROOT / "test" / "compat" / "vectors"
@@ -21,3 +22,8 @@ def stopped(server):
         yield
     finally:
         server.kill(signal.SIGCONT)
+
+
+def without_direct_reads():
+    """Returns a context in which new grids send all reads to the servers. They still use Unix sockets."""
+    return mock.patch.dict(os.environ, MCOMP_LOCAL="no", MCOMP_UNIX=os.environ.get("MCOMP_UNIX") or "yes")

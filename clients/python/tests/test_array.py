@@ -364,7 +364,9 @@ class Arrays(unittest.TestCase):
             self.assertRaises(mcomp.NotFound, snapshot.array, "prices")
 
     def test_the_form_alone_reads_nothing(self):
-        large, before = self.grid.array(0, 3 * K), self.grid.status(0).read.count
+        with support.without_direct_reads():
+            grid = self.enterContext(mcomp.Grid(self.grid.config))
+        large, before = grid.array(0, 3 * K), self.grid.status(0).read.count
         self.assertEqual((np.shape(large), np.size(large), np.zeros_like(large[:1]).tolist()), ((3 * K,), 3 * K, [0]))
         self.assertEqual(np.empty_like(large).dtype, "u1")
         self.assertEqual(self.grid.status(0).read.count, before + 1)

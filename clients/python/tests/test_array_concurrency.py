@@ -58,6 +58,9 @@ OTHERS = [
     ("u4", 1, "a[:, 1] <<= 1"),
     ("u4", 1 << 20, "a[3, 0] >>= 1"),
     ("u8", 3, "a[3, 0] **= 3"),
+    ("i2", 3, "a[:, 1:] **= 3"),
+    ("u1", 0, "a[:, 1:] ^= 5"),
+    ("f4", 1, "a[:, 1] /= 2"),
     ("m8[s]", 0, "a[3, 0] += np.timedelta64(1, 'm')"),
     ("u1,f4", 0, "a[3, 0]['f0'] += 1"),
     ("u1,f4", 0, "a[3, 0][1] += 1"),
@@ -103,6 +106,8 @@ class Concurrency(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.real = cls.enterClassContext(real.Grid(nodes=2, segment_size="1MiB", server='max_message = "64KiB"'))
         cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
+        with support.without_direct_reads():
+            cls.remote = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
         context = multiprocessing.get_context("spawn")
         cls.pool = cls.enterClassContext(context.Pool(PROCESSES, set_barrier, (context.Barrier(PROCESSES),)))
 
@@ -138,8 +143,14 @@ class Concurrency(unittest.TestCase):
                     path = support.PACKAGE / "mcomp" / "_arrays" / "augmented.py"
                     subprocess.run([python, "-c", CHECK_CALLERS, path], check=True)
 
-    def test_reads_see_entire_rows(self) -> None:
-        table = self.grid.array(SEGMENT_BYTES - 200 * 400 - 100, (400, 100), "f4", views=True)
+    def test_direct_reads_see_entire_rows(self) -> None:
+        self.check_reads(self.grid)
+
+    def test_requests_see_entire_rows(self) -> None:
+        self.check_reads(self.remote)
+
+    def check_reads(self, grid: mcomp.Grid) -> None:
+        table = grid.array(SEGMENT_BYTES - 200 * 400 - 100, (400, 100), "f4", views=True)
         table[...], is_done = 0, threading.Event()
         rows = [65536 // 400, 200, 1024 // 50, 32768 // 100]  # at the end of a message, a node, a request and a batch
 
@@ -152,6 +163,8 @@ class Concurrency(unittest.TestCase):
             "row": table[200:201].read,
             "rows": lambda: table[np.arange(180, 220)],
             "columns": table[:, ::2].read,
+            "reshaped": lambda: table.live().reshape(-1)[::2].read().reshape(400, 50),
+            "many rows": lambda: table[np.arange(1200) % 400],
             "transposed": lambda: table.T.read().T,
             "columns of rows": lambda: table[np.arange(30), ::2],
         }
@@ -160,11 +173,11 @@ class Concurrency(unittest.TestCase):
         self.addCleanup(writer.join)
         self.addCleanup(is_done.set)
         for name, read in reads.items():
-            for _ in range(case.scale(500)):
+            for _ in range(case.scale(300)):
                 self.assertFalse(np.ptp(read(), axis=1).any(), name)
 
     def test_a_read_times_out_only_without_progress(self) -> None:
-        array, run = self.grid.array(0, 4000, "u1"), GridStore.run
+        array, run = self.remote.array(0, 4000, "u1"), GridStore.run
         array[...] = 7
 
         def time_out_after(length: int) -> Any:

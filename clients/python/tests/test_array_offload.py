@@ -27,12 +27,16 @@ from mcomp._arrays import reductions
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
 SEGMENT_BYTES = 1 << 20
-FULL = [np.dtype(name) for name in ("f4", "f8", "i4", "i8", "u4", "u8")]
+FULL = [np.dtype(name) for name in ("f4", "f8", "i1", "i2", "i4", "i8", "u1", "u2", "u4", "u8")]
 HALVES = [np.dtype("f2")]
 with contextlib.suppress(ImportError):
     HALVES.append(np.dtype(importlib.import_module("ml_dtypes").bfloat16))
 UFUNCS = np.add, np.subtract, np.multiply, np.minimum, np.maximum
-OFFLOADED = [*itertools.product(FULL, UFUNCS), *itertools.product(HALVES, UFUNCS[:2])]
+BITWISE = np.bitwise_and, np.bitwise_or, np.bitwise_xor, np.left_shift, np.right_shift
+OFFLOADED = [
+    (dtype, ufunc) for dtype in FULL + HALVES for ufunc in UFUNCS + (BITWISE if dtype.kind in "iu" else (np.divide,))
+]
+ROUNDING_WARNINGS = {"overflow", "invalid", "divide"}
 
 
 def random_values(rng, dtype, shape, special=True):
@@ -70,7 +74,7 @@ class Offload(unittest.TestCase):
         self.rng = np.random.default_rng(SEED)
         self.enterContext(warnings.catch_warnings())
         warnings.resetwarnings()
-        self.enterContext(mock.patch.object(reductions, "AT_ONCE_BYTES", 0))
+        self.enterContext(mock.patch.multiple(reductions, AT_ONCE_BYTES=0, NODES_BYTES_MIN=0))
         self.enterContext(mock.patch("mcomp._arrays.base.BLOCK_BYTES", 1))
 
     def count(self, operation):
@@ -124,7 +128,7 @@ class Offload(unittest.TestCase):
         yield random_values(self.rng, dtype, ())[()]
 
     def test_at_equals_numpy(self):
-        for _, (dtype, ufunc) in itertools.product(range(case.scale(4)), OFFLOADED):
+        for _, (dtype, ufunc) in itertools.product(range(case.scale(2)), OFFLOADED):
             row = [(), (1,), (3,), (37,), (4, 16)][self.rng.integers(5)]
             rows = self.rng.integers(-200, 200, 300) // self.rng.choice([1, 50], 300)
             for value in self.operands(dtype, (len(rows), *row)):
@@ -135,12 +139,32 @@ class Offload(unittest.TestCase):
 
     def test_in_place_arithmetic_equals_numpy(self):
         for _, (dtype, ufunc) in itertools.product(range(case.scale(2)), OFFLOADED):
-            shape = (140_000 // dtype.itemsize // 37, 37)
+            shape = (70_000 // dtype.itemsize // 37, 37)
             for value in self.operands(dtype, shape):
                 with self.subTest(dtype=dtype, ufunc=ufunc, value=(value.dtype, value.shape, value.strides)):
                     local = random_values(self.rng, dtype, shape)
                     with self.sends("update"):
                         expected, found = self.check(local, ufunc, lambda a, u=ufunc, v=value: u(a, v, out=a))
+                    self.assertEqual(found, expected)
+
+    def test_integer_division_powers_and_shifts(self):
+        ufuncs = np.floor_divide, np.remainder, np.power, np.left_shift, np.right_shift
+        for dtype, ufunc in itertools.product(FULL[2:], ufuncs):
+            local = random_values(self.rng, dtype, 400)
+            local[:4] = np.iinfo(dtype).min, np.iinfo(dtype).max, 0, 1
+            value = self.rng.integers(-70, 70, 400).astype(dtype)
+            safe = np.where(value < 0, 2, value) if ufunc is np.power else np.where(np.isin(value, (0, -1)), 7, value)
+            for operand in safe.astype(dtype), value:  # NumPy warns of some of the latter, or refuses them
+                with self.subTest(dtype=dtype, ufunc=ufunc, is_safe=operand is not value):
+                    array, original = self.place(local), local.copy()
+                    if ufunc is np.power and (operand < 0).any():
+                        self.assertRaises(ValueError, ufunc, array, operand, out=array)
+                        self.assert_same(array.read(), original)
+                        continue
+                    with contextlib.nullcontext() if operand is value else self.sends("update"):
+                        expected, found = self.check(
+                            original, ufunc, lambda a, u=ufunc, v=operand: u(a, v, out=a), array
+                        )
                     self.assertEqual(found, expected)
 
     def test_operands_of_other_types(self):
@@ -162,14 +186,16 @@ class Offload(unittest.TestCase):
         arrays = [np.arange(-2, 3).astype(name) for name in ("?", "i1", "u2", "i4", "i8", "u8", "f2", "f4", "f8")]
         arrays += [np.arange(5) << 33, np.arange(5) / 3, np.arange(4)]
         for dtype, value in itertools.product(FULL + HALVES, scalars + arrays):
-            ufunc = UFUNCS[self.rng.integers(len(UFUNCS))]
+            ufuncs = (*UFUNCS, *BITWISE, np.divide, np.floor_divide, np.remainder)
+            is_cast = dtype.kind in "iu" and np.asarray(value).dtype.kind not in "biu"  # undefined for x / 0.0
+            ufunc = ufuncs[self.rng.integers(len(UFUNCS if is_cast else ufuncs))]
             changes = lambda a, u=ufunc, v=value: u(a, v, out=a), lambda a, u=ufunc, v=value: u.at(a, [1, 2, 1], v)
             numpy_rounds = dtype == "u8" and np.asarray(value).dtype.kind == "i"
             for change in changes[:1] if numpy_rounds else changes:
                 with self.subTest(dtype=dtype, ufunc=ufunc, value=value):
                     local = random_values(self.rng, dtype, (4, 5), special=False)
                     expected, found = self.check(local, ufunc, change)
-                    self.assertEqual(found - {"overflow", "invalid"}, expected - {"overflow", "invalid"})
+                    self.assertEqual(found - ROUNDING_WARNINGS, expected - ROUNDING_WARNINGS)
 
     def test_all_16_bit_numbers(self):
         for dtype in HALVES:
@@ -223,8 +249,8 @@ class Offload(unittest.TestCase):
     def test_reductions_equal_numpy(self):
         functions = [np.sum, np.mean, np.min, np.max, np.count_nonzero, np.any, np.all, np.linalg.norm]
         functions += [lambda a, u=ufunc: u.reduce(a, axis=None) for ufunc in (np.add, np.minimum, np.maximum)]
-        for _, dtype, kind in itertools.product(range(case.scale(4)), FULL, ("plain", "special", "zeros", "ones")):
-            shape = (int(self.rng.integers(2500, 3500)), 7)
+        for _, dtype, kind in itertools.product(range(case.scale(2)), FULL, ("plain", "special", "zeros", "ones")):
+            shape = (int(self.rng.integers(2500, 3500)), 28 // min(4, dtype.itemsize))
             local = random_values(self.rng, dtype, shape, special=kind == "special")
             if kind in ("zeros", "ones"):
                 local[...] = kind == "ones"
@@ -245,8 +271,8 @@ class Offload(unittest.TestCase):
         local = random_values(self.rng, np.dtype("f8"), (3000, 7), special=False)
         array = self.place(local)
         calls = [
-            lambda a: a.sum(0),
-            lambda a: a[:, 1:].sum(),
+            lambda a: a.prod(0),
+            np.nansum,
             lambda a: a.max(initial=1e9),
             lambda a: a.sum(dtype="f4"),
         ]

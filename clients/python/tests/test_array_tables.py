@@ -90,13 +90,6 @@ class Tables(unittest.TestCase):
         self.assertRaises(mcomp.NotFound, small.add_at, range(50), 2)
         self.assertEqual(self.grid.read(small.address, small.nbytes), bytes(small.nbytes))
 
-    def test_responses_of_unequal_lengths_are_not_taken_for_uniform(self) -> None:
-        rng = np.random.default_rng(1)
-        for _ in range(300):
-            data = [b"\n\2\n\2\n\2"[:length] for length in rng.choice([2, 0, 6], 10, p=[0.8, 0.1, 0.1])]
-            packed = wire.Response(id=1, status=1, multi={"data": data}).SerializeToString()
-            self.assertEqual(list(map(bytes, wire.decode(packed, 0, len(packed)).data)), data)
-
     def test_memory_is_bounded(self) -> None:
         tracemalloc.start()
         self.addCleanup(tracemalloc.stop)

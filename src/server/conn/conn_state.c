@@ -17,6 +17,7 @@
 #include "base/keep_alive.h"
 #include "base/unix_socket.h"
 #include "server/conn/io_thread.h"
+#include "server/conn/shared_buffer.h"
 #include "server/conn/throttle.h"
 #include "server/conn/time_slices.h"
 #include "server/council/member.h"
@@ -273,6 +274,7 @@ static void free_closed_conn(struct conn *conn)
     TAILQ_REMOVE(&io->conns, conn, link);
     rights_free(conn->rights);
     free(conn->latency.deferred);
+    shared_buffer_close(conn->caller.shared_buffer);
     tenants_release(&io->server->tenants, conn->caller.tenant);
     free(conn);
     if (io->draining && TAILQ_EMPTY(&io->conns))

@@ -83,9 +83,11 @@ enum mcomp_status check_nothing(const struct node *node UNUSED, const struct wir
     return MCOMP_OK;
 }
 
-enum mcomp_status check_unknown(const struct node *node UNUSED, const struct wire_request *request UNUSED,
-                                struct err *err)
+enum mcomp_status check_unknown(const struct node *node UNUSED, const struct wire_request *request, struct err *err)
 {
+    if (request->is_shared_write)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the data is outside the connection's shared buffer: see HelloResult.shared_buffer_bytes");
     return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to %s", SERVER_NAME);
 }
 
@@ -121,6 +123,17 @@ static enum mcomp_status check_item(const struct node *node, const struct rights
     return code == MCOMP_OK && item->kind == TXN_ITEM_WRITE ? check_drop(node, rights, item, err) : code;
 }
 
+static enum mcomp_status check_items(const struct node *node, const struct rights *rights, const struct wire_txn *txn,
+                                     struct err *err)
+{
+    bool only_writes = txn->update && txn->update->arithmetic.op == UPDATE_ASSIGN; /* it reveals nothing */
+    enum mcomp_status code = MCOMP_OK;
+    for (const struct txn_item *item = txn->items; item < txn->items + txn->item_count && code == MCOMP_OK; item++)
+        code = only_writes ? rights_check(rights, true, item->address, item->address + item->length, err)
+                           : check_item(node, rights, item, err);
+    return code;
+}
+
 static enum mcomp_status check_admin(const struct rights *rights, const char *action, struct err *err)
 {
     char who[IDENTITY_TEXT_BYTES];
@@ -153,9 +166,7 @@ static enum mcomp_status check_parts(const struct node *node, const struct right
         if (code == MCOMP_OK && writes)
             code = rights_check(rights, true, part->address, part->address + part->length, err);
     }
-    for (uint32_t i = 0; request->txn && i < request->txn->item_count && code == MCOMP_OK; i++)
-        code = check_item(node, rights, &request->txn->items[i], err);
-    return code;
+    return code == MCOMP_OK && request->txn ? check_items(node, rights, request->txn, err) : code;
 }
 
 enum mcomp_status op_check_rights(const struct node *node, const struct rights *rights,
@@ -182,9 +193,7 @@ enum mcomp_status op_check_rights(const struct node *node, const struct rights *
         return rights_check(rights, false, from - from % PAGE_BYTES, (to + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES,
                             err);
     case RIGHT_TO_ITEMS:
-        for (uint32_t i = 0; i < request->txn->item_count && code == MCOMP_OK; i++)
-            code = check_item(node, rights, &request->txn->items[i], err);
-        return code;
+        return check_items(node, rights, request->txn, err);
     case RIGHT_TO_REGION:
         return check_parts(node, rights, request, err);
     case RIGHT_TO_NAME:

@@ -102,6 +102,8 @@ static enum mcomp_status check_items(const struct node *node, const struct wire_
 
 enum mcomp_status check_multi(const struct node *node, const struct wire_request *request, struct err *err)
 {
+    if (request->txn->problem)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s", request->txn->problem);
     return check_txn_items(node, request->txn, "split the request", err);
 }
 

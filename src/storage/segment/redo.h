@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Redo records, and with them every store into the segment's bytes: nothing outside redo.h and redo.c changes one.
+/** Redo records, and with them every store into the segment's bytes: nothing outside redo.h, redo.c and undo.c changes one.
  *
  *  A write puts its new bytes in its record, marks the record valid, stores the bytes in the segment and unmarks it. Killed before the
  *  mark it has changed nothing; killed after it, segment_open stores the bytes again, all of them, and so finishes it. */

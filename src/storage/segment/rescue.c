@@ -21,11 +21,13 @@ bool rescue_is_needed(int fd)
     return fd >= 0 && fstat(fd, &st) == 0 && st.st_nlink == 0;
 }
 
-/** Copies all but the holes, and frees the source's memory as it goes. Returns false and sets errno on failure. */
+/** Copies all but the holes. Frees the source's memory as it goes, unless a program would then see zeros there and both
+ *  files fit. Returns false and sets errno on failure. */
 static bool move_contents(int from, int to, off_t size)
 {
     /* Idle readers and the snapshot process learn from the first page that they must open the file again. */
     const off_t kept = PAGE_BYTES;
+    bool is_viewed = object_is_locked(from, OBJECT_LOCK_VIEW) && object_has_room(to, (uint64_t)size, (uint64_t)size);
     for (off_t at = 0; (at = lseek(from, at, SEEK_DATA)) >= 0;) {
         off_t end = (at / STEP_BYTES + 1) * STEP_BYTES;
         end = end < size ? end : size;
@@ -36,7 +38,8 @@ static bool move_contents(int from, int to, off_t size)
             if (sendfile(to, from, &at, (size_t)(end - at)) <= 0 && errno != EINTR)
                 return false;
         }
-        (void)fallocate(from, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, kept, end - kept);
+        if (!is_viewed)
+            (void)fallocate(from, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, kept, end - kept);
     }
     return errno == ENXIO;
 }

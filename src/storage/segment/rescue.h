@@ -13,8 +13,8 @@ bool rescue_is_needed(int fd);
 bool rescue_is_possible(int fd, const char *name);
 
 /** Moves the contents of such a file into a new one under its old `name`, which linkat(2) cannot restore. Needs
- *  little additional memory, and leaves only the first page in the old file. Nothing may change that meanwhile. Logs
- *  the result. */
+ *  little additional memory, and may leave only the first page in the old file. Nothing may change that meanwhile.
+ *  Logs the result. */
 void rescue_file(int fd, const char *name);
 
 #endif

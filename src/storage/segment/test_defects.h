@@ -20,6 +20,10 @@
        */
 #endif
 
+#ifndef SEGMENT_BROKEN_LATE_UNDO
+#define SEGMENT_BROKEN_LATE_UNDO 0 /* an undo record lags one byte behind the bytes that an update changes */
+#endif
+
 #ifdef SEGMENT_TEST_PAUSE
 void segment_test_pause(void); /* defined by the test */
 #else

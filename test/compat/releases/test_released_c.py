@@ -21,7 +21,7 @@ UPGRADE_STEPS = [
     ("", r"longest\[\(1 << 20\) \+ 1\]", "longest[(16 << 20) + 1]"),  # the first is not too long now
     # These use numbers as locks, or create the regions of structures themselves.
     ("lock_steps", r"(?=    struct mcomp_lock \*previous)", "mcomp_set_strict_names(grid, 0);"),
-    ("test_locks", r'"list", (location|"64")\)', r'"list", *["--at"] * \1[0].isdigit(), \1)'),
+    ("test_locks", r'"list", (location|"64")\)', r'"list", *["--at"] * str(\1)[0].isdigit(), \1)'),
     ("together_user", r"(?=enum mcomp_status status = mcomp_region_create)", "mcomp_set_strict_names(grid, 0);"),
 ]
 

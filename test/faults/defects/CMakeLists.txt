@@ -130,3 +130,5 @@ integration_test_finds(RESTORE_OMITS_NODE ${join} test_a_restore_that_omits_a_no
 foreach(defect DIFFERENTIAL_MISSES_STAMP DIFFERENTIAL_OMITS_ZEROED DIFFERENTIAL_IGNORES_TOKENS MERGE_MISPLACES_PAGES MERGE_ACCEPTS_ANY_BASE)
   integration_test_finds(${defect} snapshot/test_differentials.py test_merged_snapshots_match_the_model)
 endforeach()
+
+integration_test_finds(SHARED_BUFFER_MAY_SHRINK data/test_shared_buffer.py test_unsuitable_files_are_ignored)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The requests Update and Reduce. Their arithmetic is compared with NumPy's in clients/python/tests."""
+"""The requests Update, Reduce and Rows. Their arithmetic is compared with NumPy's in clients/python/tests."""
 
 import pathlib
 import struct
@@ -13,6 +13,7 @@ from lib.txn import said, word
 from lib.waiting import wait_until
 
 ADD, SUM, INT64, FLOAT64, FLOAT16, BFLOAT16 = 1, 1, 4, 2, 7, 8
+ASSIGN, FLOOR_DIVIDE, REMAINDER, COPY, DOT, ARGMAX, HISTOGRAM = 7, 14, 15, 7, 8, 10, 12
 MAX_MESSAGE, INLINE_MAX, MIB = 64 << 10, 4096, 1 << 20
 
 
@@ -25,6 +26,19 @@ def rows(*addresses, **changes):
 def total(address, length=8, **changes):
     """Returns a Reduce that adds up words."""
     return {"operation": SUM, "type": INT64, "address": address, "length": length} | changes
+
+
+def words(*numbers):
+    return b"".join(map(word, numbers))
+
+
+def box(*axes, **changes):
+    """Returns a RowUpdate that adds 1 to the words of a box at address 0."""
+    return rows(0, length=0, axes=words(*axes)) | changes
+
+
+def box_total(*axes, **changes):
+    return total(0, 0, axes=words(*axes)) | changes
 
 
 class Requests(unittest.TestCase):
@@ -51,6 +65,31 @@ class Requests(unittest.TestCase):
         self.assertEqual((said(answer), answer["transaction"]["answer"]), ("COMMITTED", word(0)))
         data = self.node.call("read", address=3, length=32)["read"]["data"]
         self.assertEqual(struct.unpack("<4q", data), (101, 11, 10, 100))
+
+    def read_words(self, count):
+        return struct.unpack(f"<{count}q", self.node.call("read", address=0, length=8 * count)["read"]["data"])
+
+    def test_axes_masks_and_rows(self):
+        self.node.call("rows", length=16, addresses=words(24, 0), data=words(4, 5, 1, 2))
+        self.node.call("update", rows=box(2, 24, 2, 8, operands=words(10, 20), operand_axes=1, mask=b"\x0d"))
+        self.assertEqual(self.read_words(6), (11, 2, 0, 24, 25, 0))
+        self.assertEqual(
+            self.node.call("rows", length=8, addresses=words(32, 0, 32))["read"]["data"], words(25, 11, 25)
+        )
+        for fields, expected in (
+            ({"kept_axes": 2}, words(35, 27)),
+            ({"operation": COPY, "kept_axes": 3}, words(11, 2, 24, 25)),
+            ({"operation": ARGMAX, "kept_axes": 1}, words(11, 25, 0, 1)),
+            ({"operation": DOT, "kept_axes": 1, "operands": struct.pack("<2d", 1, -2)}, struct.pack("<2d", 7, -26)),
+            ({"operation": HISTOGRAM, "operands": struct.pack("<3d", 3, 24, 25)}, words(1, 2)),
+        ):
+            self.assertEqual(self.node.call("reduce", **box_total(2, 24, 2, 8, **fields))["reduce"]["values"], expected)
+
+    def test_integer_division_does_not_trap(self):
+        for operation, expected in (FLOOR_DIVIDE, (0, -(1 << 63), -4)), (REMAINDER, (0, 0, 1)):
+            self.node.call("write", address=0, data=words(5, -(1 << 63), -7))
+            self.node.call("update", rows=rows(0, operation=operation, length=24, operands=words(0, -1, 2)))
+            self.assertEqual(self.read_words(3), expected)
 
     def test_bfloat16_rounds_to_even(self):
         """NumPy has this type only with a further package."""
@@ -83,10 +122,23 @@ class Requests(unittest.TestCase):
         updates = [
             ({}, "operation 0 on type 0"),
             (rows(0, operation=6), "operation 6"),
-            (rows(0, type=9), "type 9"),
+            (rows(0, type=13), "type 13"),
             (rows(0, operation=(1 << 64) - 1), "is unknown"),
             (rows(0, operand_type=FLOAT64), "operand_type 2"),
-            (rows(0, operation=3, type=FLOAT16, operand_type=FLOAT16), "operation 3 on type 7"),
+            (rows(0, operation=ASSIGN, type=FLOAT16, operand_type=FLOAT16), "operation 7 on type 7"),
+            (box(2), "pairs"),
+            (box(*[1, 8] * 9), "pairs"),
+            (box(0, 8), "count 0"),
+            (box(2, 8, 2, 8), "overlap"),
+            (box(2, 4), "overlap"),
+            (box(1 << 61, 8, 1, 8, operand_axes=4), "does not exist"),
+            (box(1 << 62, 8), "2^64"),
+            (box(2, MAX_MESSAGE), "max_message"),
+            (box(2, 8, length=16), "length must be 0"),
+            (box(2, 8, addresses=words(0, 64)), "one address"),
+            (box(2, 8, operand_axes=1), "needs 2"),
+            (box(9, 8, mask=b"1"), "the axes need 2"),
+            (rows(0, mask=b"1"), "need axes"),
             (rows(), "no addresses"),
             (rows(0, length=0), "a row has 0 bytes"),
             (rows(0, length=12), "a row has 12 bytes"),
@@ -107,8 +159,30 @@ class Requests(unittest.TestCase):
             ("update", {"rows": rows(0, MIB - 4)}, "WRONG_NODE", "node 1"),
             ("update", {"rows": rows(0, -4)}, "OUT_OF_RANGE", "leaves the grid"),
             ("reduce", {}, "INVALID_ARGUMENT", "operation 0 on type 0"),
-            ("reduce", total(0, operation=7), "INVALID_ARGUMENT", "operation 7"),
-            ("reduce", total(0, type=FLOAT16), "INVALID_ARGUMENT", "type 7"),
+            ("reduce", total(0, operation=13), "INVALID_ARGUMENT", "operation 13"),
+            ("reduce", total(0, type=13), "INVALID_ARGUMENT", "type 13"),
+            ("reduce", total(0, operation=COPY), "INVALID_ARGUMENT", "needs axes"),
+            ("reduce", box_total(2, 4), "INVALID_ARGUMENT", "overlap"),
+            ("reduce", box_total(2, 8, length=16), "INVALID_ARGUMENT", "length must be 0"),
+            ("reduce", box_total(2, 8, operation=COPY), "INVALID_ARGUMENT", "reduces no axis"),
+            ("reduce", box_total(2, 8, operation=DOT, operands=word(0)), "INVALID_ARGUMENT", "need 2 numbers"),
+            ("reduce", box_total(2, 8, operation=HISTOGRAM, operands=word(0)), "INVALID_ARGUMENT", "2 or more"),
+            ("reduce", box_total(MAX_MESSAGE // 8 + 1, 16), "INVALID_ARGUMENT", "max_message"),
+            (
+                "reduce",
+                box_total(MAX_MESSAGE // 8, 8, operation=ARGMAX, kept_axes=1),
+                "INVALID_ARGUMENT",
+                "max_message",
+            ),
+            ("reduce", box_total(2, MIB), "WRONG_NODE", "node 1"),
+            ("reduce", box_total(2, 1 << 63), "OUT_OF_RANGE", "leaves the grid"),
+            ("rows", {}, "INVALID_ARGUMENT", "1 to 1024 addresses"),
+            ("rows", {"length": 1, "addresses": words(*range(1025))}, "INVALID_ARGUMENT", "1 to 1024 addresses"),
+            ("rows", {"length": 1 << 63, "addresses": words(0, 0)}, "INVALID_ARGUMENT", "max_message"),
+            ("rows", {"length": MAX_MESSAGE, "addresses": words(0, 0)}, "INVALID_ARGUMENT", "max_message"),
+            ("rows", {"length": 2, "addresses": words(0, 8), "data": b"123"}, "INVALID_ARGUMENT", "one row for each"),
+            ("rows", {"length": 2, "addresses": words(0, 1), "data": b"1234"}, "INVALID_ARGUMENT", "overlap"),
+            ("rows", {"length": 2, "addresses": words(MIB - 1)}, "WRONG_NODE", "node 1"),
             ("reduce", total(0, 0), "INVALID_ARGUMENT", "0 bytes"),
             ("reduce", total(0, 12), "INVALID_ARGUMENT", "12 bytes"),
             ("reduce", total(0, MAX_MESSAGE + 8), "INVALID_ARGUMENT", "max_message"),
@@ -184,12 +258,20 @@ class Guards(unittest.TestCase):
             Grid(segment_size="4MiB") as grid,
             wire.Connection(grid.port(), hello=False) as node,
         ):
+            grid.mcomp("region", "create", "before", "4KiB")
             grid.mcomp("dict", "put", "carts", "key", "value")
             node.call("hello", protocol_version=1, supports_growth=True, protect_structures=True)
             entry = node.call("look_up", name="dict/carts")["look_up"]["regions"][0]["entry"]
-            answer = node.call("update", rows=rows(struct.unpack_from("<Q", entry, 16)[0]))
-            self.assertEqual(answer["status"], "FAILED_PRECONDITION")
-            self.assertIn("dict/carts", answer["message"])
+            address, length = struct.unpack_from("<2Q", entry, 16)
+            around = box(2, length + 8, operation=ASSIGN, addresses=word(address - 8))  # only its gap covers it
+            for operation, fields in (
+                ("update", {"rows": rows(address)}),
+                ("update", {"rows": around}),
+                ("rows", {"length": 1, "addresses": word(address), "data": b"1"}),
+            ):
+                answer = node.call(operation, **fields)
+                self.assertEqual(answer["status"], "FAILED_PRECONDITION")
+                self.assertIn("dict/carts", answer["message"])
             self.assertEqual(node.call("update", rows=rows(4 * MIB - 4096))["status"], "FAILED_PRECONDITION")
 
 

@@ -59,6 +59,8 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "fetch_add": ({"address": FAR, "delta": 1}, WRITERS),
     "compare_and_swap": ({"address": FAR, "expected": 1, "desired": 1}, WRITERS),
     "multi": ({"reads": [WORD]}, READERS),
+    "write_shared": (WORD, EVERYBODY),  # a connection with TLS has no buffer, so this is invalid for all
+    "rows": ({"length": 8, "addresses": FAR.to_bytes(8, "little")}, READERS),
     "update": (
         {"rows": {**NUMBERS, "operand_type": 4, "addresses": FAR.to_bytes(8, "little"), "operands": bytes(8)}},
         WRITERS,
@@ -237,6 +239,19 @@ class Rights(unittest.TestCase):
             rows = SERVER["update"][0]["rows"] | {"addresses": b"".join(one.to_bytes(8, "little") for one in addresses)}
             self.assert_denied(self.connect(who).call("update", rows=rows), f"may not {action}")
         self.assert_denied(self.connect("bo").call("reduce", **NUMBERS, address=4092), "may not read")
+
+    def test_rights_hold_for_the_whole_extent_of_axes(self) -> None:
+        def words(*numbers: int) -> bytes:
+            return b"".join(number.to_bytes(8, "little") for number in numbers)
+
+        node, reduce = self.connect("bo"), NUMBERS | {"length": 0}
+        self.assertEqual(node.call("reduce", **reduce, axes=words(2, 4088))["status"], "OK")
+        self.assert_denied(node.call("reduce", **reduce, axes=words(2, 8192)), "may not read")  # only the gap
+        self.assert_denied(node.call("rows", length=8, addresses=words(0, 4096)), "may not read")
+        self.assert_denied(node.call("rows", length=1, addresses=words(4096, 0), data=b"12"), "may not write")
+        assign = SERVER["update"][0]["rows"] | {"operation": 7, "length": 0, "addresses": words(4096)}
+        self.assertEqual(node.call("update", rows=assign | {"axes": words(2, 4088)})["status"], "OK")
+        self.assert_denied(node.call("update", rows=assign | {"axes": words(2, 4089)}), "may not write")
 
     def test_operations_of_the_snapshot_process(self) -> None:
         for who in sorted(EVERYBODY):

@@ -14,10 +14,12 @@ from typing import Any
 import numpy as np
 
 from .base import ArrayBase
+from .box_updates import try_assign
 from .selection import Selection, is_advanced, select_rows
-from .strided import Array, Block
+from .strided import Array, Block, without_repetitions
 from .views import derive_view
 
+REPEATED_BYTES_MIN = 256 << 10  # from this size on, the nodes repeat a broadcast value
 SLICEABLE_BLOCKS = 4  # read at a time from another library's array, which may unpack or compute more for each read
 
 
@@ -73,8 +75,7 @@ def may_alias(target: ArrayBase, source: Any) -> bool:
 
 def _copy(source: Array) -> Array:
     """Returns a read-only copy. Broadcast axes take no memory."""
-    key: Any = (*(slice(None if stride else 1) for stride in source.strides), ...)
-    return np.broadcast_to(source[key].copy(), source.shape)
+    return np.broadcast_to(without_repetitions(source).copy(), source.shape)
 
 
 def to_local(target: ArrayBase, value: Any, dtype: Any) -> Array:
@@ -100,15 +101,20 @@ def _needs_staging(target: ArrayBase, source: Any) -> bool:
     return bool(may_fail) or may_alias(target, source)
 
 
-def _convert(target: ArrayBase, value: Any) -> Array:
-    """Returns the value as a C-order array with the target's shape and type. Padding in records is zero."""
-    is_ready = value.__class__ is np.ndarray and (value.shape, value.dtype) == (target.shape, target.dtype)
-    # A value that may change while it is being sent is copied. With asyncio, any other task could change it.
-    if (
-        is_ready
+def _is_ready(target: ArrayBase, value: Any) -> bool:
+    """Returns true if the value can be sent as it is. It must not change meanwhile; with asyncio, any task could do
+    that."""
+    return (
+        value.__class__ is np.ndarray
+        and (value.shape, value.dtype) == (target.shape, target.dtype)
         and value.flags.c_contiguous
         and not (target.dtype.names or target.store.is_async or may_alias(target, value))
-    ):
+    )
+
+
+def _convert(target: ArrayBase, value: Any) -> Array:
+    """Returns the value as a C-order array with the target's shape and type. Padding in records is zero."""
+    if _is_ready(target, value):
         return np.asarray(value)
     data = np.zeros(target.shape, target.dtype) if target.dtype.names else np.empty(target.shape, target.dtype)
     data[...] = value
@@ -197,9 +203,32 @@ async def _assign_sliceable(target: ArrayBase, source: Any) -> None:
             await assign(block, load())
 
 
+async def _assign_repeated(target: ArrayBase, value: Any) -> Any:
+    """Lets the nodes repeat a value that is much smaller than the target. Returns None if they have, and otherwise the
+    value to assign."""
+    is_plain = np.isscalar(value) or value.__class__ is np.ndarray
+    if not is_plain or target.dtype.names or target.dtype.kind in "SU":
+        return value
+    if isinstance(value, np.ndarray):
+        broadcast(value, target.shape)  # checks the shape
+        value = without_repetitions(value) if 0 in value.strides else value
+    if np.size(value) > min(target.size // 4, target._block_size):
+        return value
+    data = np.empty(np.shape(value), target.dtype)
+    data[...] = value
+    return None if await try_assign(target._grid_store, target.layout, broadcast(data, target.shape)) else data
+
+
 async def assign(target: ArrayBase, value: Any) -> None:
     """Does ``target[...] = value``."""
     target._check_writable()
+    if target.nbytes >= REPEATED_BYTES_MIN and value is not None:
+        if _is_ready(target, value) and target.layout.strides == value.strides:
+            await _write(target, value, target._reaches_directory())
+            return
+        value = await _assign_repeated(target, value)
+        if value is None:
+            return
     if target.size <= target._block_size and not isinstance(value, ArrayBase):
         _warn_of_mask(value)
         await _write(target, _convert(target, value), target._reaches_directory())

@@ -15,7 +15,7 @@ from .augmented import is_augmented_assignment
 from .base import run_blocking
 from .iteration import iterate
 from .pending import PendingUpdate
-from .scatter import INLINE_BYTES
+from .scatter import ATOMIC_BYTES
 from .selection import is_advanced, select_rows
 from .strided import Array, Strided
 
@@ -34,7 +34,7 @@ class AtOnce:
         if isinstance(key, np.ndarray) and key.dtype == bool and np.count_nonzero(key) > MULTI_RANGES_MAX:
             return True
         rows = select_rows(self.array.layout, key).rows
-        return rows.nbytes > min(INLINE_BYTES, MULTI_RANGES_MAX * rows.in_address_order().run_length()[0])
+        return rows.nbytes > min(ATOMIC_BYTES, MULTI_RANGES_MAX * rows.in_address_order().run_length()[0])
 
     def __getitem__(self, key: Any) -> Any:
         return self.array._read()[key] if self._takes_all(key) else self.array._get_copy(key)

@@ -10,8 +10,13 @@ import numpy as np
 
 from .assign import assign_rows, broadcast, to_local
 from .base import ArrayBase
+from .box_updates import try_assign
 from .selection import Selection, select_rows
-from .strided import Array, Strided
+from .strided import Array, Block, Strided
+
+GAP_BYTES_MAX = (
+    512  # up to this mean distance between selected rows, reading all is faster than listing their addresses
+)
 
 
 def is_large_mask(array: ArrayBase, key: Any) -> bool:
@@ -29,10 +34,15 @@ def masked_shape(array: ArrayBase, mask: Array) -> tuple[int, ...]:
     return (int(np.count_nonzero(mask)), *array.shape[mask.ndim :])
 
 
+def _blocks(mask: Array, size: int) -> Iterator[Block]:
+    """Divides a mask in C order."""
+    return Strided.create(0, mask.shape, range(mask.ndim, 0, -1), mask.dtype).blocks(size)
+
+
 def _split(array: ArrayBase, mask: Array) -> Iterator[tuple[Selection, slice]]:
     """Yields what each block of the mask selects, and its position in ``array[mask]``."""
-    c_order, start = Strided.create(0, mask.shape, range(mask.ndim, 0, -1), mask.dtype), 0
-    for key in c_order.blocks(array._index_block_size):
+    start = 0
+    for key in _blocks(mask, array._index_block_size):
         selection = select_rows(array.layout.select(key), mask[key])
         yield selection, slice(start, start + len(selection.rows))
         start += len(selection.rows)
@@ -42,6 +52,12 @@ async def fetch_masked(array: ArrayBase, mask: Array) -> Array:
     """Returns ``array[mask]``."""
     mask = to_local(array, mask, bool)
     found = np.empty(masked_shape(array, mask), array.dtype)
+    if mask.ndim == array.ndim and array.nbytes <= len(found) * GAP_BYTES_MAX:
+        start = 0
+        for key in _blocks(mask, array._block_size):
+            selected = (await array._view(key)._fetch())[mask[key]]
+            found[start : start + len(selected)], start = selected, start + len(selected)
+        return found
     for selection, position in _split(array, mask):
         await array._part(selection.rows)._fetch(found[position])
     return found
@@ -54,5 +70,9 @@ async def assign_masked(array: ArrayBase, mask: Array, value: Any) -> None:
         return
     mask = to_local(array, mask, bool)
     source = broadcast(to_local(array, value, array.dtype), masked_shape(array, mask))
+    array._check_writable()
+    if mask.ndim == array.ndim and not source.strides[0]:
+        if await try_assign(array._grid_store, array.layout, source[:1], mask):
+            return
     for selection, position in _split(array, mask):
         await assign_rows(array, selection, source[position])

@@ -6,22 +6,34 @@ Their methods are coroutines, so that each algorithm is written once. Those of a
 
 from __future__ import annotations
 
+import functools
 import math
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import numpy as np
 
+from .._base import wire
 from .._base.wire import MULTI_RANGES_MAX
+from .._conn.local_memory import LocalMemory
 from .._data import epochs
 from .._data.calls import Call, result, run_plan
 from .._data.driver import Steps
 from .._txn.plan import COMPARE, READ, Item, Plan
-from ..errors import TimedOut
-from .scatter import RUN_BYTES_MAX, RUNS_MIN, Scatter
+from ..errors import Error, Outcome, TimedOut
+from . import direct
+from .box_updates import try_assign
+from .boxes import EXTENT_BYTES_MAX, Box, Limit, Nested, pack_axes
+from .requests import TYPES, Reduce, Write, execute, find_raw_type, list_spans
+from .scatter import ATOMIC_BYTES, RUN_BYTES_MAX, RUNS_MIN, Scatter
 from .strided import Array, Buffers, Runs, Strided
 
 T = TypeVar("T")
+COPY = 7  # of Reduce.Operation
+COPY_BYTES = 512 << 10  # of each response to a long strided read; more would leave the CPU's cache
+WRITE_BYTES = 1 << 20  # of each request of a long write: the client sends one while the node stores another
+LOGGED_WRITE_BYTES = 2 << 20  # the same with a journal or a backup, which need more in flight
+LONG_RUN_BYTES = 256  # from this length on, a list of runs is written as fast as a box
 
 
 class Store:
@@ -39,6 +51,10 @@ class Store:
     def identity(self) -> Any:
         """A value that is equal for stores with the same address space."""
         raise NotImplementedError
+
+    def is_local(self, layout: Strided) -> bool:
+        """Returns true if the elements are probably read without requests."""
+        return True
 
     async def read(self, layout: Strided, out: Array) -> None:
         """Reads the elements into an array of the same shape."""
@@ -84,12 +100,141 @@ class GridStore(Store):
         """Runs the calls within the grid's timeout."""
         return self.grid._steps_within(steps, None)  # type: ignore[no-any-return]
 
+    async def pause(self) -> None:
+        """Lets other tasks run after a direct read."""
+
+    @property
+    def supports_axes(self) -> bool:
+        """False if a node is known to lack HelloResult.supports_axes."""
+        return all(hello.supports_axes for hello in list(self.grid._options.hellos.values()))
+
+    @property
+    def logs_changes(self) -> bool:
+        """False if the grid is known to have neither a journal nor backups."""
+        hellos = list(self.grid._options.hellos.values())
+        return not hellos or any(hello.logs_changes for hello in hellos)
+
+    # ---- reading ----
+
+    def _get_local(self) -> LocalMemory | None:
+        """Returns the memory for direct reads, if they may be possible. Hooks would not see them."""
+        options = self.grid._options
+        return (
+            options.local if options.local.segments and not options.hooks and self.grid._may_read_directly() else None
+        )
+
+    def is_local(self, layout: Strided) -> bool:
+        memory = self._get_local()
+        return memory is not None and memory.begin(*layout.extent(), {}) is not None
+
     async def read(self, layout: Strided, out: Array) -> None:
+        if layout.offsets is not None or out.dtype != layout.dtype or not layout.size:
+            await self._read_runs(layout, out)
+            return
+        memory, (start, end) = self._get_local(), layout.extent()
+        if memory is not None and end - start <= self.request_bytes:
+            if direct.read_strided(memory, self.region, layout, _as_raw(out)):
+                await self.pause()
+                return
+        is_contiguous = end - start == layout.nbytes
+        if is_contiguous and (end - start <= self.request_bytes or not self.is_local(layout)):
+            await self._read_runs(layout, out)
+        elif not await self._try_read_boxes(layout, out):
+            await self._read_runs(layout, out)
+
+    async def _try_read_boxes(self, layout: Strided, out: Array) -> bool:
+        """Reads a view directly or with Reduce. Returns false, having read nothing, if a list of its runs is better."""
+        nested, is_local = Nested.create(layout), self.is_local(layout)
+        if nested is None or nested.extents[0] - layout.nbytes > EXTENT_BYTES_MAX * max(
+            1, nested.run_count // MULTI_RANGES_MAX
+        ):
+            return False
+        is_scattered = self.supports_axes and nested.run_count >= RUNS_MIN and nested.run <= RUN_BYTES_MAX
+        if not (is_local or is_scattered):
+            return False
+        total = self.request_bytes
+        if not is_local and layout.nbytes > total:
+            total = max(min(total, COPY_BYTES), self.row_bytes)
+        limit = Limit((True,) * layout.ndim, layout.itemsize, total)
+        boxes = nested.cut(self.grid.config.segment_size, EXTENT_BYTES_MAX, [limit], self.row_bytes)
+        if self._cuts_row(nested, boxes):
+            return False
+        out, requests = layout.reorder(np.asarray(out)), []
+        for box in boxes:
+            memory = self._get_local()
+            if memory is not None and direct.read_strided(
+                memory, self.region, nested.get_layout(box), _as_raw(out[box.key])
+            ):
+                await self.pause()
+            elif is_scattered and not box.spans_nodes:
+                requests.append((box, self._create_copy(nested, box, out[box.key])))
+            else:
+                await self._read_runs(nested.get_layout(box), out[box.key])
+        await execute(self, [request for _, request in requests], "read")
+        for box, request in requests:
+            if request.outcome is not Outcome.DONE:
+                await self._read_runs(nested.get_layout(box), out[box.key])
+        return True
+
+    def _cuts_row(self, nested: Nested, boxes: Sequence[Box]) -> bool:
+        """Returns true if two boxes have parts of one row, as they may in a view with another shape."""
+        base, size = self.opened.address, self.row_bytes
+        return any(
+            (nested.get_layout(box).extent()[1] - 1 - base) // size == (following.address - base) // size
+            for box, following in zip(boxes, boxes[1:])
+        )
+
+    def _create_copy(self, nested: Nested, box: Box, out: Array) -> Reduce:
+        """Returns the request that reads a box."""
+        shape, strides, size = box.shape, nested.layout.strides, nested.layout.itemsize
+        raw = find_raw_type(out.dtype)
+        if raw is None:
+            raw, shape, strides = np.dtype("u1"), (*shape, size), (*strides, 1)
+        axes = pack_axes(shape, strides, (True,) * len(shape), raw.itemsize)
+        fields = (
+            COPY,
+            TYPES[raw.str],
+            wire.varint(box.address),
+            wire.field(b"\x2a", axes.packed),
+            wire.varint(axes.bits),
+        )
+        take = functools.partial(_copy_elements, _as_raw(out))
+        node = box.address // self.grid.config.segment_size
+        return Reduce(node, (box.address, axes.extent), b"\x08%c\x10%c\x18%b%b\x30%b" % fields, out.nbytes, take)
+
+    async def _read_runs(self, layout: Strided, out: Array) -> None:
+        """Reads the elements as lists of ranges."""
         for buffers in layout.reading(out):
-            scatter = self._scatter(layout, buffers, False)
-            await self._read_buffers(buffers, scatter)
-            for start, end in self._find_cut_rows(buffers, scatter):
-                await self._read_at_once(buffers, start, end)
+            memory = self._get_local() if isinstance(buffers, Runs) else None
+            if memory is not None and isinstance(buffers, Runs):
+                await self._read_local_runs(memory, layout, buffers)
+            else:
+                await self._request_runs(layout, buffers)
+
+    async def _read_local_runs(self, memory: LocalMemory, layout: Strided, runs: Runs, attempt: int = 1) -> None:
+        """Reads directly what no writer disturbs."""
+        left = direct.read_runs(memory, self.region, runs)
+        if left is not None and not len(left):
+            await self.pause()
+            return
+        is_atomic = layout.offsets is None or (len(runs) <= MULTI_RANGES_MAX and runs.data.nbytes <= ATOMIC_BYTES)
+        if left is None or (attempt == 1 and is_atomic) or runs.length % self.row_bytes:
+            await self._request_runs(layout, runs)
+            return
+        again = Runs(runs.addresses[left], np.empty((len(left), runs.length), "u1"))
+        if attempt < direct.ATTEMPTS and 2 * len(left) < len(runs):
+            await self._read_local_runs(memory, layout, again, attempt + 1)
+        else:
+            await self._request_runs(layout, again)
+        runs.data[left] = again.data
+
+    async def _request_runs(self, layout: Strided, buffers: Buffers) -> None:
+        scatter = self._scatter(layout, buffers, False)
+        await self._read_buffers(buffers, scatter)
+        for start, end in self._find_cut_rows(buffers, scatter):
+            await self._read_at_once(buffers, start, end)
+
+    # ---- writing ----
 
     async def write(self, layout: Strided, data: Array) -> None:
         """Writes an array of the layout's shape and type."""
@@ -99,8 +244,32 @@ class GridStore(Store):
             for name in names:  # the gaps hold other fields
                 await self.write(layout.select_field(name), data[name])
             return
+        if layout.size > MULTI_RANGES_MAX and layout.offsets is None:
+            run = layout.in_address_order().run_length()[0]
+            if run < min(LONG_RUN_BYTES, layout.nbytes // MULTI_RANGES_MAX) and await try_assign(self, layout, data):
+                return
         for buffers in layout.writing(data):
-            await self.run(self.transfer(layout, buffers, True))
+            if len(buffers) == 1 and len(buffers[0][1]) > self.request_bytes:
+                await self._write_long(layout, *buffers[0])
+            else:
+                await self.run(self.transfer(layout, buffers, True))
+
+    async def _write_long(self, layout: Strided, address: int, view: memoryview) -> None:
+        """Writes contiguous elements in requests of whole rows, each with its own timeout."""
+        config, shape = self.grid.config, layout.in_address_order().shape
+        sizes = (math.prod(shape[axis:]) * layout.itemsize for axis in range(1, len(shape) + 1))
+        row = next((size for size in sizes if size <= self.request_bytes), self.request_bytes)
+        step = max(1, min(self.request_bytes, LOGGED_WRITE_BYTES if self.logs_changes else WRITE_BYTES) // row) * row
+        requests = [
+            Write(node, start, view[start - address : start - address + length])
+            for offset in range(0, len(view), step)
+            for node, start, length in config.by_node(address + offset, min(step, len(view) - offset))
+        ]
+        try:
+            await execute(self, requests, "write")
+        except Error as error:
+            error.spans = list_spans(requests)
+            raise
 
     def transfer(self, layout: Strided, buffers: Buffers, write: bool) -> Steps[None]:
         """Reads or writes one batch of the layout's buffers."""
@@ -213,6 +382,20 @@ class AsyncGridStore(GridStore):
 
     async def run(self, steps: Steps[T]) -> T:
         return await self.grid._steps_within(steps, None)  # type: ignore[no-any-return]
+
+    async def pause(self) -> None:
+        import asyncio  # slow to load
+
+        await asyncio.sleep(0)
+
+
+def _as_raw(array: Array) -> Array:
+    """Returns a view whose assignment copies all bytes, including the padding of records."""
+    return np.asarray(array).view(f"V{array.itemsize}") if array.dtype.names else np.asarray(array)
+
+
+def _copy_elements(out: Array, data: wire.Buffer) -> None:
+    out[...] = np.ndarray(out.shape, out.dtype, data)
 
 
 def _list_bounds(buffers: Buffers) -> tuple[Array, Array]:

@@ -30,6 +30,12 @@ def as_tuple(key: Any) -> tuple[Any, ...]:
     return key if isinstance(key, tuple) else (key,)
 
 
+def without_repetitions(array: Array) -> Array:
+    """Returns a view in which the broadcast axes have the length 1."""
+    key: Any = (*(slice(None if stride else 1) for stride in array.strides), ...)
+    return array[key]
+
+
 def _check_index(key: Any) -> int:
     if not hasattr(key, "__index__"):
         raise TypeError(
@@ -203,15 +209,18 @@ class Strided:
         """Returns the address of the first byte, and the address after the last."""
         if not self.size:
             return self.address, self.address
-        spans = [(length - 1) * stride for length, stride in zip(self.shape, self.strides)]
         low, high = (0, 0) if self.offsets is None else (int(self.offsets.min()), int(self.offsets.max()))
-        start = self.address + low + sum(span for span in spans if span < 0)
-        return start, start + high - low + sum(abs(span) for span in spans) + self.itemsize
+        for length, stride in zip(self.shape, self.strides):
+            if stride < 0:
+                low += (length - 1) * stride
+            else:
+                high += (length - 1) * stride
+        return self.address + low, self.address + high + self.dtype.itemsize
 
     def blocks(self, size: int) -> Iterator[Block]:
         """Divides the array into blocks of at most `size` elements, which are as contiguous as possible."""
         slices: list[list[slice]] = [[]] * self.ndim
-        for axis in reversed(self._axes_by_stride()):
+        for axis in reversed(self.axes_by_stride()):
             step = max(1, min(size, self.shape[axis]))
             slices[axis] = [slice(first, first + step) for first in range(0, self.shape[axis], step)]
             size //= step
@@ -245,13 +254,13 @@ class Strided:
                 data = np.ascontiguousarray(self.reorder(data.view(f"V{self.itemsize}")))
             yield from ordered._transfer(data, True)
 
-    def _axes_by_stride(self) -> list[int]:
+    def axes_by_stride(self) -> list[int]:
         """Returns the axes, sorted by decreasing absolute stride. Those with a stride of 0 come first."""
         return sorted(range(self.ndim), key=lambda axis: -abs(self.strides[axis] or math.inf))
 
     def in_address_order(self) -> Strided:
         """Returns a layout of the same elements in address order, apart from `offsets`. It may be this one."""
-        axes = self._axes_by_stride()
+        axes = self.axes_by_stride()
         if axes == sorted(axes) and min(self.strides, default=0) >= 0:
             return self
         found = self.with_axes(axes)
@@ -264,7 +273,7 @@ class Strided:
     def reorder(self, array: np.ndarray[Any, Any]) -> np.ndarray[Any, Any]:
         """Returns a view of `array`, which has this shape, in the order of in_address_order()."""
         backward: Any = (*(slice(None, None, -1 if stride < 0 else 1) for stride in self.strides), ...)
-        reordered: np.ndarray[Any, Any] = array[backward].transpose(self._axes_by_stride())
+        reordered: np.ndarray[Any, Any] = array[backward].transpose(self.axes_by_stride())
         return reordered
 
     def run_length(self) -> tuple[int, int]:
@@ -296,6 +305,12 @@ class Strided:
                     else index[axis] * self.strides[axis]
                 )
             yield addresses, run
+
+    def as_rows(self) -> Strided:
+        """Returns a matrix with `offsets`, whose rows are the runs. This layout need not be in address order."""
+        addresses = np.concatenate([batch for batch, _ in self.in_address_order().runs()])
+        shape = len(addresses), self.size // len(addresses)
+        return self.create(0, shape, (0, self.itemsize), self.dtype).with_offsets(addresses)
 
     def _transfer(self, data: Array, write: bool) -> Transfers:
         """Yields the transfers between this layout and a C-order array."""

@@ -9,13 +9,13 @@ from typing import Any
 
 import numpy as np
 
+from .arithmetic import BASIC, WRAPPING
 from .assign import Spool, float_errors_raise, may_alias, read_block, rearrange
-from .atomic import NUMPY_VERSION, update_rows
-from .base import INDICES_MAX, ArrayBase
-from .offload import OPERATIONS
-from .offload_ranges import try_update
+from .atomic import NUMPY_VERSION, try_update, update_rows
+from .base import ArrayBase
+from .masks import is_large_mask
 from .selection import Selection, select_rows
-from .strided import Array, Strided
+from .strided import Array
 
 
 async def _open_operand(value: Any) -> Any:
@@ -51,23 +51,18 @@ async def _update_block(block: ArrayBase, function: Any, operands: Sequence[Any]
     """Updates the elements. Each contiguous run counts as a row."""
     if len(operands) == 1 and await try_update(block, function, operands[0]):
         return
-    layout = block.layout
-    addresses = np.concatenate([batch for batch, _ in layout.in_address_order().runs()])
-    shape = len(addresses), layout.size // len(addresses)
-    rows = Strided.create(0, shape, (0, layout.itemsize), layout.dtype).with_offsets(addresses)
-    values = tuple(layout.reorder(item).reshape(shape) if np.ndim(item) else item for item in operands)
-    await update_rows(block, function, Selection(rows, shape[:1], 0), values)
+    rows = block.layout.as_rows()
+    values = tuple(block.layout.reorder(item).reshape(rows.shape) if np.ndim(item) else item for item in operands)
+    await update_rows(block, function, Selection(rows, rows.shape[:1], 0), values)
 
 
 async def _update(target: ArrayBase, function: Any, operands: Sequence[Any]) -> None:
     """Does ``function(target, *operands, out=target)``. The operands are checked results of _broadcast()."""
     if not target.size or (len(operands) == 1 and await try_update(target, function, operands[0])):
         return
-    layout = target.layout
-    size = min(target._block_size, INDICES_MAX * layout.in_address_order().run_length()[0] // layout.itemsize)
-    blocks = [(key, target._part(layout.block(key))) for key in layout.blocks(size)]
+    blocks = [(key, target._part(target.layout.block(key))) for key in target._list_row_blocks()]
 
-    is_exact = function in OPERATIONS and target.dtype.kind in "iu"
+    is_exact = (function in BASIC or function in WRAPPING) and target.dtype.kind in "iu"
     if (function is np.power and np.ndim(operands[0])) or (not is_exact and float_errors_raise()):
         for key, block in blocks:  # an error must come before any change
             old = await block._fetch()
@@ -109,6 +104,12 @@ async def update_view(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], opti
     if not target.ndim:
         target, operands = target._view(None), [_beside_scalar(_broadcast(item, ())) for item in operands]
     _check_types(target.dtype, function, operands)
+    if is_target == [True, False] and not options and has_mask and isinstance(operands[1], np.ndarray):
+        operand, mask = (_broadcast(item, target.shape) for item in operands)
+        if not may_alias(target, mask) and await try_update(
+            target, ufunc, operand, np.broadcast_to(mask, target.shape)
+        ):
+            return
     await _update(target, function, [_broadcast(item, target.shape) for item in operands])
 
 
@@ -116,6 +117,10 @@ async def update_selected(array: ArrayBase, key: Any, ufunc: Any, value: Any) ->
     """Does ``array[key] = ufunc(array[key], value)`` for a key with index arrays. As in NumPy, a repeated index counts
     once, with its last value."""
     array._check_writable()
+    if np.isscalar(value) and is_large_mask(array, key) and key.ndim == array.ndim and not may_alias(array, key):
+        _check_types(array.dtype, ufunc, [value])
+        if await try_update(array, ufunc, value, key):
+            return
     selection = select_rows(array.layout, key)
     rows, offsets = selection.rows, selection.rows.offsets
     operand = await _open_operand(await value._fetch() if isinstance(value, ArrayBase) else value)
@@ -135,7 +140,9 @@ async def update_element(element: ArrayBase, ufunc: Any, operation: Callable[[An
     element._check_writable()
     value = (await value._fetch())[()] if isinstance(value, ArrayBase) else value
     if np.isscalar(value):
-        operand, is_valid = value if element.dtype.kind in "iu" else _beside_scalar(value), False
+        # NumPy 1 computes with uint64 and a signed scalar in float64
+        is_integer = element.dtype.kind in "iu" and (ufunc in BASIC or element.dtype != np.uint64)
+        operand, is_valid = value if is_integer else _beside_scalar(value), False
         with contextlib.suppress(TypeError, OverflowError):
             _check_types(element.dtype, ufunc, [operand])
             is_valid = True

@@ -17,6 +17,7 @@ from .._base.url import Files, find_url
 from .._conn.endpoints import NodeHello
 from .._conn.engine import Engine, Watcher
 from .._conn.line_locks import LineLocks
+from .._conn.local_memory import LocalMemory
 from .._conn.locator import Locator
 from .._data.directory_guard import DirectoryGuard
 from .._data.near_cache import NearCaches
@@ -110,17 +111,19 @@ class Options:
 
             self.identity = Identity(self.config, *files)
         self.locator = Locator(self.config, self.identity, connect_timeout)
+        self.local = LocalMemory(self.config, self.region_epochs)
 
     def __getstate__(self) -> dict[str, Any]:
-        """Omits the hooks, which may not be picklable, the resolved addresses, which may differ in another
+        """Omits the hooks, which may not be picklable, the resolved addresses and mappings, which differ in another
         process, and the caches, which may be large."""
-        omitted = ("hooks", "locator", "layouts", "near_caches")
+        omitted = ("hooks", "locator", "local", "layouts", "near_caches")
         return {name: value for name, value in vars(self).items() if name not in omitted}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
         self.hooks, self.layouts, self.near_caches = tuple(hooks), OrderedDict(), NearCaches()
         self.locator = Locator(self.config, self.identity, self.connect_timeout)
+        self.local = LocalMemory(self.config, self.region_epochs)
 
     def hook_scope(self, operation: str, ranges: Sequence[tuple[int, int]] = ()) -> HookScope | NullScope:
         """Returns a context manager that reports an operation to the hooks."""
@@ -151,6 +154,11 @@ class Options:
             self.warnings.add(text)
             report_warning(text)
 
+    def release_mappings(self) -> None:
+        """Unmaps the local segments once all grids with these options are closed."""
+        if self.local.segments and not any(grid._options is self and not grid._closed for grid in list(_grids)):
+            self.local.close()
+
     def create_engine(self, watcher: Watcher, turns: LineLocks) -> Engine:
         """Creates an engine with these options."""
         engine = Engine(self.config, watcher, self.connect_timeout, self.client_name, turns, self.identity)
@@ -162,7 +170,7 @@ class Options:
             self.retry_writes,
             self.hooks,
         )
-        engine.end = self.end
+        engine.end, engine.local = self.end, self.local
         return engine
 
 

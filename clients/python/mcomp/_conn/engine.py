@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from .._txn.decision import Decision
     from .._txn.transact import Run
     from .tls import Identity
+    from .local_memory import LocalMemory
 
 RECEIVE_BYTES = 256 * 1024
 BACKOFF_FIRST_S, BACKOFF_LAST_S = 0.010, 1.0
@@ -60,6 +61,7 @@ class Engine:
         self.connections: dict[int, Connection] = {}
         self.locator = Locator(config, identity, connect_timeout)
         self.hellos: dict[int, NodeHello] = {}
+        self.local: LocalMemory | None = None
         self.region_epochs: dict[int, int] = {}  # of each node, as last told (_epochs.py); 0: a served snapshot, which has none
         self.first_memory: dict[int, int] | None = None  # id of the memory that each node had when it was first reached; None: another will do
         self.retry_writes = False

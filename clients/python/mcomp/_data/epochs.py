@@ -35,7 +35,7 @@ Ranges = Sequence[tuple[int, int]]  # (address, length) pairs
 MARGIN_S = 0.4  # a node's wait ends up to this long before the caller's timeout, so that its response arrives in time
 
 
-def _cached_epochs(region: RegionBase, extents: Ranges) -> Epochs | None:
+def get_cached_epochs(region: RegionBase, extents: Ranges) -> Epochs | None:
     """Returns the epochs of the nodes that store these ranges, or None if the region must be validated again."""
     options, epochs = region.grid._options, {}
     size = options.config.segment_size
@@ -62,7 +62,7 @@ def are_stale(region: RegionBase, epochs: Epochs) -> bool:
 def confirm(region: RegionBase, extents: Ranges) -> Steps[Epochs]:
     """Checks that the region still exists, unless its epochs on the nodes of these ranges are current, and returns
     those epochs. Raises NotFound, or OutOfRange if a restored snapshot made the region shorter."""
-    epochs = _cached_epochs(region, extents)
+    epochs = get_cached_epochs(region, extents)
     if epochs is None:
         nodes = {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)}
         epochs = yield from run_shared(("confirm", id(region), *sorted(nodes)), _reload_entry(region, nodes))
@@ -112,7 +112,7 @@ def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
     extents = [(address, length)]
     retries = NO_RETRIES
     while True:
-        epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
+        epochs = get_cached_epochs(region, extents) or (yield from confirm(region, extents))
         try:
             value: bytes = yield read(region.grid.config, address, length, epochs)
             return value
@@ -136,7 +136,7 @@ def transfer(
     retries = NO_RETRIES
     while extents:
         ranges = prepared.extents if prepared else [(address, len(view)) for address, view in extents]
-        epochs = _cached_epochs(region, ranges) or (yield from confirm(region, ranges))
+        epochs = get_cached_epochs(region, ranges) or (yield from confirm(region, ranges))
         try:
             yield prepared.call(epochs) if prepared else transfer_call(region.grid.config, extents, write, epochs)
             return
@@ -174,7 +174,7 @@ def execute(region: RegionBase, extents: Ranges, build_call: Callable[[], Call[T
     longer exists."""
     retries = NO_RETRIES
     while True:
-        epochs = _cached_epochs(region, extents) or (yield from confirm(region, extents))
+        epochs = get_cached_epochs(region, extents) or (yield from confirm(region, extents))
         call = build_call()
         assert call.plan is not None
         call.plan.epochs = epochs

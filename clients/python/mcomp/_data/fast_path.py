@@ -48,7 +48,7 @@ def exchange(engine: Engine, write: bool, address: int, view: memoryview, epochs
     epoch = epochs.get(conn.node, 0)
     frame: list[wire.Buffer]
     if write:
-        frame = [wire.write_request(number, left_ms, address, length, epoch), view]
+        frame = conn.encode_write(number, left_ms, address, view, epoch)
     else:
         frame = [wire.read_request(number, left_ms, address, length, epoch)]
     try:

@@ -103,6 +103,15 @@ def numeric_rows():
     yield "update_length_2_63", {"id": 35, "update": {"rows": {**add, "length": BIG}}}, INVALID
     yield "update_other_node", {"id": 35, "update": {"rows": {**add, "addresses": [65532]}}}, WRONG
     yield "reduce", {"id": 35, "reduce": total}, OK
+    box = {**add, "length": 0, "addresses": [12288], "axes": [2, 64, 3, 8], "operandAxes": 1, "mask": b(b"\x2b")}
+    yield "update_axes", {"id": 35, "update": {"rows": box}}, OK
+    yield "update_axes_overlap", {"id": 35, "update": {"rows": {**box, "axes": [2, 8, 3, 8]}}}, INVALID
+    yield "reduce_axes", {"id": 35, "reduce": {**total, "length": 0, "axes": [2, 64, 3, 8], "keptAxes": 2}}, OK
+    yield "reduce_axes_and_length", {"id": 35, "reduce": {**total, "axes": [2, 8]}}, INVALID
+    yield "rows_read", {"id": 35, "rows": {"length": 4, "addresses": [12296, 12288]}}, OK
+    yield "rows_write", {"id": 35, "rows": {"length": 4, "addresses": [12296, 12288], "data": b(bytes(8))}}, OK
+    yield "write_shared_without_buffer", {"id": 35, "writeShared": {"address": 12288, "offset": 8, "length": 4}}, INVALID
+    yield "rows_nothing", {"id": 35, "rows": {}}, INVALID
     yield "reduce_nothing", {"id": 35, "reduce": {}}, INVALID
     yield "reduce_address_max", {"id": 35, "reduce": {**total, "address": MAX64}}, OUT
 

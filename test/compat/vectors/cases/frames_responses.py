@@ -19,6 +19,7 @@ def rows():
     yield "read_result", {"id": 7, "status": "STATUS_OK", "read": {"data": b(b"hello")}}
     yield "read_result_empty", {"id": 7, "status": "STATUS_OK", "read": {}}
     yield "read_result_long", {"id": MAX64, "status": "STATUS_OK", "read": {"data": b(b"\xa5" * 20000)}}
+    yield "reduce_values", {"id": 35, "status": "STATUS_OK", "reduce": {"exceptions": 4, "values": b(bytes(range(16)))}}
     yield "reduce_result", {"id": 35, "status": "STATUS_OK", "reduce": {"value": 0x7ff0 << 48, "exceptions": 1}}
     yield "write_result", {"id": 8, "status": "STATUS_OK", "write": {}}
     yield "fetch_add_result", {"id": 9, "status": "STATUS_OK", "fetchAdd": {"before": MAX64}}

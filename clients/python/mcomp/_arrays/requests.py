@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Sends Update and Reduce, with which the nodes compute on an array's elements.
+"""Sends the requests into which a call on an array is divided: Update, Reduce and Write.
 
-The requests of a call touch different elements, so they run concurrently.
+They touch different elements, so they run concurrently.
 """
 
 from __future__ import annotations
@@ -9,33 +9,42 @@ from __future__ import annotations
 import functools
 import operator
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from .._base import wire
-from .._conn.ops import NO_EPOCHS, Epochs, Op, Why
+from .._conn.ops import NO_EPOCHS, Epochs, Op, Piece, PlainOp, RangeOp, Why
 from .._data import epochs
 from .._data.calls import Call, result
 from .._data.driver import Steps
 from .._data.retries import NO_RETRIES
 from .._txn.plan import Plan, Share
 from .._txn.transact import Run
-from ..errors import Aborted, Error, Outcome
-from .assign import float_errors_raise
-from .base import ArrayBase
+from ..errors import Aborted, Error, Outcome, Span, Status
 from .strided import Array
 
 if TYPE_CHECKING:
     from .._conn.engine import Engine
+    from .store import GridStore
 
-# Numbers of mcomp.proto: NumberType, RowUpdate.Operation, and the bits of ReduceResult.exceptions.
-FLOAT32, FLOAT64, INT32, INT64, UINT32, UINT64, FLOAT16, BFLOAT16 = range(1, 9)
-TYPES = {"<f4": FLOAT32, "<f8": FLOAT64, "<i4": INT32, "<i8": INT64, "<u4": UINT32, "<u8": UINT64, "<f2": FLOAT16}
-OPERATIONS = {np.add: 1, np.subtract: 2, np.multiply: 3, np.minimum: 4, np.maximum: 5}
-OVERFLOW, INVALID = 1, 2
-WIDER_OPERANDS = {FLOAT32: FLOAT64, FLOAT16: FLOAT32, BFLOAT16: FLOAT32}
+# Numbers of mcomp.proto: NumberType, and the bits of ReduceResult.exceptions.
+FLOAT32, FLOAT64, FLOAT16, BFLOAT16 = 1, 2, 7, 8
+TYPES = {
+    "<f4": 1,
+    "<f8": 2,
+    "<i4": 3,
+    "<i8": 4,
+    "<u4": 5,
+    "<u8": 6,
+    "<f2": 7,
+    "|i1": 9,
+    "<i2": 10,
+    "|u1": 11,
+    "<u2": 12,
+}
+OVERFLOW, INVALID, DIVIDE_BY_ZERO = 1, 2, 4
 WINDOW = 4  # requests in flight to each node; all must finish within one timeout
 
 
@@ -44,12 +53,18 @@ def number_type(dtype: np.dtype[Any]) -> int | None:
     return TYPES.get(dtype.str) or (BFLOAT16 if dtype.name == "bfloat16" and dtype.isnative else None)
 
 
+def find_raw_type(dtype: np.dtype[Any]) -> np.dtype[Any] | None:
+    """Returns the integer type as which the nodes can copy and assign such elements, or None."""
+    return np.dtype(f"<u{dtype.itemsize}") if dtype.itemsize in (1, 2, 4, 8) and not dtype.names else None
+
+
 class Arithmetic(NamedTuple):
     """What the Updates of a call compute."""
 
     ufunc: Any
     operand_dtype: np.dtype[Any]
     fields: bytes  # the operation and types of a RowUpdate
+    is_basic: bool = False  # nodes without HelloResult.supports_axes know it too
 
     def report(self, requests: Sequence[Update]) -> None:
         """Causes the nodes' floating-point exceptions again, so that NumPy treats them as ``errstate`` says."""
@@ -61,59 +76,84 @@ class Arithmetic(NamedTuple):
             OVERFLOW: (large, sign * large),
             INVALID: (np.inf, 0 if self.ufunc is np.multiply else -sign * np.inf),
         }
-        pairs = np.array([pair for flag, pair in causes.items() if exceptions & flag])
+        if self.ufunc is np.true_divide:
+            causes = {OVERFLOW: (large, 0.5), INVALID: (0, 0), DIVIDE_BY_ZERO: (1, 0)}
+        pairs = np.array([pair for flag, pair in causes.items() if exceptions & flag], "f8")
         self.ufunc(*pairs.T, out=np.empty(len(pairs), "f4"))  # an extreme overflows only when it is stored
 
 
-def choose_arithmetic(array: ArrayBase, dtype: np.dtype[Any], ufunc: Any, value: Any) -> Arithmetic | None:
-    """Returns how the nodes compute ``ufunc(elements, value)`` with NumPy's results, or None if they cannot. The
-    elements of the array have this type, and `value` is a scalar or a NumPy array."""
-    stored, operation, given = number_type(dtype), OPERATIONS.get(ufunc), np.asarray(value)
-    is_real = given.dtype.kind in "biuf" or number_type(given.dtype)
-    if not stored or not operation or array.store.takes_end or not is_real:
-        return None
-    is_integer = dtype.kind in "iu"
-    if stored >= FLOAT16 and ufunc not in (np.add, np.subtract):
-        return None
-    # After an exception nothing may have changed, and the nodes do not report underflows.
-    if not is_integer and (np.geterr()["under"] != "ignore" or float_errors_raise()):
-        return None
-    try:
-        with np.errstate(all="ignore"):
-            wide = ufunc(np.empty(0, dtype), np.empty(0, given.dtype) if given.ndim else value).dtype
-    except (TypeError, OverflowError):
-        return None
-    if is_integer and wide.kind not in "iu":
-        return None
-    operands = dtype
-    if stored in WIDER_OPERANDS and number_type(wide) == WIDER_OPERANDS[stored]:
-        operands = wide
-    elif wide != dtype and not (is_integer and ufunc not in (np.minimum, np.maximum)):  # others wrap around
-        if not (is_integer or stored >= FLOAT16) or not _is_exact(given, dtype):
-            return None
-    return Arithmetic(ufunc, operands, bytes((0x08, operation, 0x10, stored, 0x18, number_type(operands) or 0)))
-
-
-def _is_exact(values: Array, dtype: np.dtype[Any]) -> bool:
-    """Returns true if the type can hold all values."""
-    key: Any = (*(slice(None if stride else 1) for stride in values.strides), ...)  # without broadcast axes
-    distinct = values[key]
-    with np.errstate(all="ignore"):
-        return bool((distinct.astype(dtype).astype("f8") == distinct).all())
-
-
 class Request:
-    """One Update or Reduce."""
+    """One request to one node."""
 
     node: int
     extent: tuple[int, int]  # address and length of a range that covers its elements
     epochs: Epochs = NO_EPOCHS
     outcome = Outcome.NOT_DONE
     changed: Sequence[tuple[int, int]] = ()
+    needs_axes = False  # if true, a node without HelloResult.supports_axes leaves it NOT_DONE, without an error
 
     def start(self, engine: Engine, timeout: float) -> Op:
         """Returns the operation that sends it."""
         raise NotImplementedError
+
+
+class Write(Request):
+    """A plain Write."""
+
+    def __init__(self, node: int, address: int, view: memoryview) -> None:
+        self.node, self.view, self.extent = node, view, (address, len(view))
+        self.changed = [self.extent]
+
+    def start(self, engine: Engine, timeout: float) -> Op:
+        return RangeOp(engine, timeout, True, self.extent[0], self.view, self.epochs).begin()
+
+
+class Reduce(Request):
+    """A Reduce with axes."""
+
+    needs_axes = True
+    exceptions = 0
+
+    def __init__(
+        self, node: int, extent: tuple[int, int], body: bytes, length: int, take: Callable[[wire.Buffer], None]
+    ) -> None:
+        """take() gets the `length` bytes of ReduceResult.values, and must copy them."""
+        self.node, self.extent, self.body, self.length, self.take = node, extent, body, length, take
+
+    def start(self, engine: Engine, timeout: float) -> Op:
+        return _ReduceOp(engine, timeout, self).begin()
+
+    def parse(self, data: wire.Buffer) -> bool:
+        """Takes a ReduceResult. Returns false if it does not fit the request."""
+        head = b"\x1a" + wire.varint(self.length)
+        end = len(head) + self.length
+        if data[: len(head)] == head and len(data) == end + 2 and data[end] == 0x10:  # as nodes send it
+            values, self.exceptions = memoryview(data)[len(head) : end], data[end + 1]
+        else:
+            message = wire.parse(wire.RESULTS[wire.REDUCE], bytes(data))
+            values, self.exceptions = memoryview(message.values), message.exceptions
+        if len(values) == self.length:
+            self.take(values)
+        return len(values) == self.length
+
+
+class _ReduceOp(PlainOp):
+    """Sends a Reduce."""
+
+    def __init__(self, engine: Engine, timeout: float, request: Reduce) -> None:
+        super().__init__(engine, timeout)
+        self.request, self.ranges = request, [request.extent]
+        self.add_piece(request.node, wire.REDUCE)
+
+    def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
+        epoch = self.request.epochs.get(self.request.node, 0)
+        return [wire.ask_request(piece.id, timeout_ms, wire.REDUCE, self.request.body, epoch)]
+
+    def take(self, piece: Piece, answer: wire.Answer) -> bool:
+        return answer.kind == wire.REDUCE and bool(answer.parse_result(self.request.parse))
+
+    def note(self, piece: Piece, outcome: Outcome) -> None:
+        self.notes.append((0, self.request.extent[1], Outcome.NOT_DONE))
 
 
 class Update(Request, Plan, Share):  # type: ignore[misc]
@@ -121,6 +161,7 @@ class Update(Request, Plan, Share):  # type: ignore[misc]
 
     request = wire.UPDATE
     answer_length = 8
+    tail = b""  # the fields of a RowUpdate after the operands
 
     def __init__(self, arithmetic: Arithmetic, node: int, extent: tuple[int, int], length: int) -> None:  # pylint: disable=super-init-not-called
         """`length` is what counts against max_message."""
@@ -147,7 +188,7 @@ class Update(Request, Plan, Share):  # type: ignore[misc]
             length, addresses, operands = self.get_rows()
             data = np.ascontiguousarray(operands, self.arithmetic.operand_dtype).reshape(-1).view("u1").data
             head = self.arithmetic.fields, wire.varint(length), wire.field(b"\x2a", addresses), wire.varint(len(data))
-            self.packed = [b"%b\x20%b%b\x32%b" % head, data]
+            self.packed = [b"%b\x20%b%b\x32%b" % head, data, self.tail][: 3 if self.tail else 2]
         return self.packed
 
     def take_data(self, answer: bytes) -> bool:
@@ -188,10 +229,15 @@ class _Pipeline(Op):
     def _record(self, request: Request, error: Error | None) -> None:
         if error is None:
             request.outcome = Outcome.DONE
-        else:
+        elif not (request.needs_axes and self._lacks_axes(request.node, error)):
             request.outcome = Outcome.UNKNOWN if error.unknown else Outcome.NOT_DONE
             self.value.append(error)
             self.is_stopped = True
+
+    def _lacks_axes(self, node: int, error: Error) -> bool:
+        hello = self.engine.hellos.get(node)
+        is_refusal = error.status in (Status.INVALID_ARGUMENT, Status.UNIMPLEMENTED) and not error.unknown
+        return is_refusal and hello is not None and not hello.supports_axes
 
     def _on_done(self, op: Op) -> None:
         request, op.callback = self.running.pop(op), None
@@ -217,9 +263,9 @@ class _Changed:
         return (changed for request in self.requests for changed in request.changed)
 
 
-def _send(array: ArrayBase, requests: Sequence[Request], operation: str) -> Steps[Sequence[Request]]:
+def _send(region: Any, requests: Sequence[Request], operation: str) -> Steps[Sequence[Request]]:
     """Returns the requests to send again, with a new timeout, because the region's epoch changed after some were done."""
-    region, retries = array.region, NO_RETRIES
+    retries = NO_RETRIES
     while True:
         current = NO_EPOCHS if region is None else (yield from epochs.confirm(region, [one.extent for one in requests]))
         for request in requests:
@@ -240,7 +286,12 @@ def _send(array: ArrayBase, requests: Sequence[Request], operation: str) -> Step
         retries = yield from retries.pause(errors[0])
 
 
-async def execute(array: ArrayBase, requests: Sequence[Request], operation: str) -> None:
+def list_spans(requests: Sequence[Request]) -> tuple[Span, ...]:
+    """Returns the outcomes of the ranges that the requests change, for an error."""
+    return tuple(Span(*changed, request.outcome) for request in requests for changed in request.changed)
+
+
+async def execute(store: GridStore, requests: Sequence[Request], operation: str) -> None:
     """Sends the requests, and sets their outcomes. `operation` is the name for hooks."""
     while requests:
-        requests = await array._grid_store.run(_send(array, requests, operation))
+        requests = await store.run(_send(store.region, requests, operation))

@@ -1,0 +1,299 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Maps the segments of the nodes on this machine, and reads them directly. docs/internals/segment.md has their format,
+and the rules for such readers.
+
+The data of all nodes is mapped at its grid addresses in one range, so that one call of NumPy can copy from several.
+Python has no fences, so a read is valid only on a CPU that does not reorder loads.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import functools
+import mmap
+import os
+import struct
+import sys
+import threading
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from .._base.threads import has_gevent
+
+if TYPE_CHECKING:
+    from ..config import Config
+    from .endpoints import NodeHello
+
+MAGIC, VERSION, READY = 0x474553504D4F434D, 2, 0x59444552
+HEADER_BYTES = 4096
+FIXED = struct.Struct("<QIIQ")  # magic, version, header size, segment id
+SECTIONS_AT, SECTIONS_MAX, STRIPES, DATA = 128, 10, 1, 5
+SECTION = struct.Struct("<IIQQQ")  # kind, padding, offset, size, element size
+ID, STATE, ATTACHES, ALLOWED, NEEDS, SERVER, BYTES_ID = 2, 128, 129, 176, 177, 178, 192  # words of the header
+OWNER_DIED = 1 << 30
+STRIPE_SHIFT, STRIPE_WORDS = 16, 8  # the data bytes of a stripe, and the size of its entry
+BUSY = 3  # bits of a stripe's sequence number: a write is in progress, or a line is locked
+IDLE_BYTES = bytes(value for value in range(256) if not value & BUSY)
+SERVER_LOCK, VIEW_LOCK = 0, 4  # locked bytes of the file
+LOCK = struct.Struct("hhqqi4x")  # struct flock
+HUGE_PAGE_BYTES, MAP_FIXED = 2 << 20, 0x10
+KEEPS_LOAD_ORDER = sys.platform == "linux" and os.uname().machine == "x86_64" and sys.maxsize >> 32 > 0
+
+
+class Segment(NamedTuple):
+    """A mapped segment."""
+
+    header: memoryview  # as words
+    server: tuple[int, int, int]  # the words that identify the server that has allowed direct reads
+    is_confirmed: bool  # that server has sent the Hello; otherwise only views may use the mapping
+
+
+Ticket = list[tuple[int, Segment, int]]  # for each node of a read: its number, its segment, and `allowed` at the start
+
+
+def _identify_server(header: memoryview) -> tuple[int, int, int]:
+    return header[ATTACHES], header[SERVER], header[NEEDS]
+
+
+def _lock(file: int, byte: int, only_tests: bool) -> bool:
+    """Acquires a read lock, or returns whether a write lock excludes one."""
+    assert sys.platform == "linux"
+    import fcntl  # Windows lacks it
+
+    request = LOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, byte, 1, 0)
+    found = fcntl.fcntl(file, fcntl.F_OFD_GETLK if only_tests else fcntl.F_OFD_SETLK, request)
+    return bool(LOCK.unpack(found)[0] != fcntl.F_UNLCK)
+
+
+def _map(file: int, length: int) -> memoryview:
+    """Maps a file read-only. With -1, reserves address space."""
+    assert sys.platform == "linux"
+    return memoryview(mmap.mmap(file, length, mmap.MAP_PRIVATE if file < 0 else mmap.MAP_SHARED, mmap.PROT_READ))
+
+
+@functools.cache
+def _load_c_library() -> Any:
+    import ctypes  # slow to load
+
+    library = ctypes.CDLL(None, use_errno=True)
+    library.mmap.restype = ctypes.c_size_t
+    return library
+
+
+def _address_of(view: memoryview) -> int:
+    import ctypes
+
+    fields = (ctypes.c_size_t * 16)()  # a Py_buffer, which starts with the address
+    ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), fields, 0)
+    address = int(fields[0])
+    ctypes.pythonapi.PyBuffer_Release(fields)
+    return address
+
+
+def map_over(view: memoryview, file: int, offset: int) -> None:
+    """Atomically replaces a mapping with a part of a file, or with zeros for -1. It stays read-only or writable. Raises
+    OSError."""
+    assert sys.platform == "linux"
+    import ctypes
+
+    library, address = _load_c_library(), _address_of(view)
+    flags = MAP_FIXED | (mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS if file < 0 else mmap.MAP_SHARED)
+    start, length = ctypes.c_size_t(address), ctypes.c_size_t(len(view))
+    protection = mmap.PROT_READ | (0 if view.readonly else mmap.PROT_WRITE)
+    if library.mmap(start, length, protection, flags, file, ctypes.c_int64(offset)) != address:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    library.madvise(start, length, mmap.MADV_DONTDUMP)
+
+
+class Space:
+    """Address space for the data and the stripes of some nodes."""
+
+    def __init__(self, segment_size: int, node_count: int) -> None:
+        self.node_count = node_count
+        pages = -(-segment_size // (mmap.PAGESIZE // (8 * STRIPE_WORDS) << STRIPE_SHIFT))
+        self.node_words = pages * mmap.PAGESIZE // 8  # the size of one node's stripes
+        reserved = _map(-1, node_count * segment_size + HUGE_PAGE_BYTES)
+        self.data = reserved[-_address_of(reserved) % HUGE_PAGE_BYTES :][: node_count * segment_size]
+        self.stripes = _map(-1, 8 * node_count * self.node_words)
+        self.sequences = self.stripes.cast("Q")[1:]  # each stripe's is at a multiple of STRIPE_WORDS
+
+    def map_node(self, node: int, file: int, offsets: Mapping[int, int]) -> None:
+        """Maps a node's sections, which are at these offsets. With -1, maps zeros. Raises OSError."""
+        for kind, view in (DATA, self.data), (STRIPES, self.stripes):
+            length = len(view) // self.node_count
+            map_over(view[node * length : (node + 1) * length], file, offsets.get(kind, 0))
+
+
+class LocalMemory:
+    """The local segments of one grid. All its engines share it."""
+
+    def __init__(self, config: Config, region_epochs: dict[int, int]) -> None:
+        self.config, self.region_epochs = config, region_epochs
+        # under gevent, a loop that waits for a value must let other greenlets run
+        self.is_wanted = KEEPS_LOAD_ORDER and os.environ.get("MCOMP_LOCAL") != "no" and not has_gevent()
+        self.segments: dict[int, Segment] = {}
+        self.viewed: set[int] = set()  # nodes whose mapping the program may read at any time
+        self._spaces: dict[None, Space] = {}  # at most one; a dictionary lets threads agree on it
+        self._locks: dict[int, threading.Lock] = collections.defaultdict(threading.Lock)  # of each node; only tried
+
+    @property
+    def space(self) -> Space:
+        """The address space. There must be a segment."""
+        return self._spaces[None]
+
+    # ---- mapping ----
+
+    def update_node(self, node: int, hello: NodeHello) -> None:
+        """Starts or stops direct reads, as a node's Hello says."""
+        if not hello.local_reads or hello.logs_changes:
+            self.segments.pop(node, None)
+        elif (self.is_wanted or node in self.viewed) and self._locks[node].acquire(blocking=False):
+            try:
+                known = self.segments.get(node)
+                if known is None or not known.is_confirmed or not self._is_current(known, hello):
+                    self.segments.pop(node, None)
+                    with contextlib.suppress(OSError):  # usually because the node is on another machine
+                        self.attach(node, hello)
+            finally:
+                self._locks[node].release()
+
+    @staticmethod
+    def _is_current(segment: Segment, hello: NodeHello) -> bool:
+        header = segment.header
+        return _identify_server(header) == segment.server and (header[BYTES_ID] or header[ID]) == hello.segment_id
+
+    def attach(self, node: int, hello: NodeHello) -> None:
+        """Maps the node's segment in place of an earlier one. Raises OSError."""
+        config, size = self.config, self.config.segment_size
+        path = f"/dev/shm/mcomp.{config.grid}.{node}"
+        with open(path, "rb", 0) as opened:
+            file, status = opened.fileno(), os.fstat(opened.fileno())
+            offsets = self._find_sections(file, status, hello)
+            if offsets is None:
+                raise OSError(f"{path} is not the memory of that node")
+            header = _map(file, HEADER_BYTES).cast("Q")
+            server = _identify_server(header)  # first, since a new server changes `allowed` before these
+            is_confirmed = header[ALLOWED] | 1 == hello.local_reads and 0 < server[1] & 0xFFFFFFFF < OWNER_DIED
+            if not self._spaces:
+                self._spaces.setdefault(None, Space(size, max(node + 1, config.total_nodes)))
+            space = self.space
+            if node >= space.node_count:
+                raise OSError(f"node {node} was added after the grid was opened: open it again")
+            if node in self.viewed:
+                _lock(file, VIEW_LOCK, only_tests=False)  # it lasts as long as the mapping
+            space.map_node(node, file, offsets)
+        self.segments[node] = Segment(header, server, is_confirmed and self.is_wanted)
+
+    def _find_sections(self, file: int, status: os.stat_result, hello: NodeHello) -> dict[int, int] | None:
+        """Returns the sections' offsets by their kinds, or None if this is not the segment that the node has named."""
+        # on a secured grid, any other user could have planted the file
+        is_trusted = self.config.ca is None or status.st_uid in (0, os.geteuid())
+        raw = os.pread(file, HEADER_BYTES, 0)
+        if not is_trusted or len(raw) < HEADER_BYTES or not _lock(file, SERVER_LOCK, only_tests=True):
+            return None
+        words, (magic, version, _, own_id) = memoryview(raw).cast("Q"), FIXED.unpack_from(raw)
+        found = magic, version, words[STATE] >> 32, words[NEEDS] & ~1, words[BYTES_ID] or own_id
+        if found != (MAGIC, VERSION, READY, 0, hello.segment_id):
+            return None
+        entries = (SECTION.unpack_from(raw, SECTIONS_AT + number * SECTION.size) for number in range(SECTIONS_MAX))
+        offsets = {kind: offset for kind, _, offset, _, _ in entries}
+        size = self.config.segment_size
+        if not offsets.keys() >= {STRIPES, DATA} or not offsets[STRIPES] < offsets[DATA] <= status.st_size - size:
+            return None
+        return offsets
+
+    def _release(self, node: int, segment: Segment) -> None:
+        """Unmaps the segment of a server that has stopped, so that the memory of a deleted file is freed."""
+        if self._locks[node].acquire(blocking=False):
+            try:
+                if self.segments.get(node) is segment and node not in self.viewed:
+                    self.segments.pop(node, None)
+                    self.space.map_node(node, -1, {})
+            finally:
+                self._locks[node].release()
+
+    def close(self) -> None:
+        """Unmaps all segments that have no views. A later Hello maps them again."""
+        for node, segment in list(self.segments.items()):
+            self._release(node, segment)
+
+    def get_view(self, node: int, hello: NodeHello) -> memoryview:
+        """Returns the data of all nodes, in which this one's stays mapped from now on. Raises OSError."""
+        with self._locks[node]:
+            known = self.segments.get(node)
+            if node not in self.viewed or known is None or not self._is_current(known, hello):
+                self.viewed.add(node)
+                self.attach(node, hello)
+                if known is not None and self._is_current(known, hello):
+                    self.segments[node] = known
+        return self.space.data
+
+    # ---- reading: begin(), load the sequence numbers, copy, compare the numbers, is_valid() ----
+
+    def begin(self, start: int, end: int, epochs: Mapping[int, int]) -> Ticket | None:
+        """Starts a read between these addresses. Returns None if the servers must be asked. `epochs` are those of the
+        region, if there is one."""
+        size, ticket = self.config.segment_size, []
+        for node in range(start // size, (end - 1) // size + 1):
+            segment = self.segments.get(node)
+            if segment is None or not segment.is_confirmed:
+                return None
+            header = segment.header
+            allowed = header[ALLOWED]
+            if _identify_server(header) != segment.server:
+                self._release(node, segment)
+                return None
+            if not allowed & 1:
+                return None
+            if epochs and epochs.get(node) != (epoch := (header[ID] + allowed) % (1 << 64)):
+                self.region_epochs[node] = epoch  # the region is then looked up again
+                return None
+            ticket.append((node, segment, allowed))
+        return ticket
+
+    def is_valid(self, ticket: Ticket) -> bool:
+        """Returns true if the memory has had the same server and the same regions since begin()."""
+        for node, segment, allowed in ticket:
+            header = segment.header
+            if header[ALLOWED] != allowed or header[SERVER] != segment.server[1]:
+                return False
+            if self.segments.get(node) is not segment:
+                return False
+        return True
+
+    def load_sequences(self, start: int, end: int) -> bytes:
+        """Returns the sequence numbers of all stripes between these addresses."""
+        size, space, found = self.config.segment_size, self.space, b""
+        while start < end:
+            node, offset = divmod(start, size)
+            length = min(end - start, size - offset)
+            base = node * space.node_words
+            first, last = offset >> STRIPE_SHIFT, (offset + length - 1) >> STRIPE_SHIFT
+            found += space.sequences[
+                base + first * STRIPE_WORDS : base + last * STRIPE_WORDS + 1 : STRIPE_WORDS
+            ].tobytes()
+            start += length
+        return found
+
+    def load_idle_sequences(self, start: int, end: int) -> bytes | None:
+        """Like load_sequences(), but returns None if a stripe is being written or has a locked line."""
+        found = self.load_sequences(start, end)
+        return None if found[::8].translate(None, IDLE_BYTES) else found
+
+    def read(self, address: int, view: memoryview, epochs: Mapping[int, int]) -> bool:
+        """Reads a range on one node, each max_message bytes at one instant. Returns false if the server must be
+        asked."""
+        end, size = address + len(view), self.config.segment_size
+        ticket = self.begin(address, end, epochs) if 0 < len(view) <= size - address % size else None
+        if ticket is None:
+            return False
+        for start in range(address, end, self.config.max_message):
+            stop = min(end, start + self.config.max_message)
+            before = self.load_idle_sequences(start, stop)
+            if before is None:
+                return False
+            view[start - address : stop - address] = self.space.data[start:stop]
+            if self.load_sequences(start, stop) != before or not self.is_valid(ticket):
+                return False
+        return True

@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Barriers behave like threading.Barrier, between processes, and count no party that has died."""
+
+from __future__ import annotations
+
+import asyncio
+import multiprocessing
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import support  # noqa: F401
+from lib import case
+from lib import grid as real
+from lib.waiting import PATIENCE_S, wait_until
+
+import mcomp
+import mcomp.aio
+from mcomp._data import barriers
+
+SPAWN = multiprocessing.get_context("spawn")
+
+
+def count_rounds(barrier, counter, rounds):
+    """Adds 1 in each round, and returns the totals that it then sees, with its indices."""
+    seen = []
+    for _ in range(rounds):
+        counter.fetch_add(0, 1)
+        index = barrier.wait()
+        seen.append((counter.fetch_add(0, 0), index))
+        barrier.wait()
+    return seen
+
+
+class Barriers(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.real = cls.enterClassContext(real.Grid(segment_size="4MiB"))
+        cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
+        cls.threads = cls.enterClassContext(ThreadPoolExecutor(6))
+
+    def create(self, parties):
+        return self.grid.barrier(self._testMethodName[:40], parties, PATIENCE_S)
+
+    def test_processes_stay_in_step_through_a_restart(self):
+        barrier, counter, rounds = self.create(4), self.grid.create_region("counter", 8), case.scale(300)
+        with SPAWN.Pool(4) as pool:
+            results = pool.starmap_async(count_rounds, [(barrier, counter, rounds)] * 4, 1)
+            wait_until(lambda: counter.fetch_add(0, 0) > 20, what="some rounds")
+            self.real.kill(0)
+            self.real.start(0)
+            for number, seen in enumerate(zip(*results.get(PATIENCE_S)), 1):
+                self.assertEqual(sorted(seen), [(4 * number, index) for index in range(4)])
+
+    def test_more_threads_than_parties_pass_in_groups(self):
+        barrier = self.create(2)
+        for _ in range(case.scale(15)):
+            self.assertEqual(sorted(self.threads.map(lambda _: barrier.wait(), range(6))), [0, 0, 0, 1, 1, 1])
+
+    def test_a_timeout_breaks_it_for_all_until_it_is_reset(self):
+        barrier = self.create(3)
+        patient = self.threads.submit(barrier.wait)
+        wait_until(lambda: barrier.n_waiting == 1, what="the first party")
+        self.assertRaisesRegex(mcomp.BrokenBarrier, "reset", barrier.wait, 0.05)
+        self.assertRaises(threading.BrokenBarrierError, patient.result)
+        self.assertRaises(mcomp.BrokenBarrier, self.create(3).wait)
+        self.assertTrue(barrier.broken)
+        barrier.reset()
+        self.assertEqual(sorted(self.threads.map(lambda _: barrier.wait(), range(3))), [0, 1, 2])
+
+    def test_abort_and_reset_end_the_waits(self):
+        barrier = self.create(2)
+        for end, is_broken in (barrier.reset, False), (barrier.abort, True):
+            waiting = self.threads.submit(barrier.wait)
+            wait_until(lambda: barrier.n_waiting == 1, what="the party")
+            end()
+            self.assertRaises(mcomp.BrokenBarrier, waiting.result)
+            self.assertEqual((barrier.broken, barrier.n_waiting), (is_broken, 0))
+
+    def test_an_abort_after_the_round_does_not_reach_its_parties(self):
+        barrier = self.create(2)
+        for _ in range(case.scale(50)):
+            waiting = self.threads.submit(barrier.wait)
+            index = barrier.wait()
+            barrier.abort()
+            self.assertEqual(waiting.result(), 1 - index)
+            barrier.reset()
+
+    def test_a_killed_party_does_not_count(self):
+        barrier = self.create(2)
+        process = SPAWN.Process(target=barrier.wait)
+        process.start()
+        wait_until(lambda: barrier.n_waiting == 1, what="the party")
+        process.kill()
+        process.join()
+        with mock.patch.object(barriers, "CONFIRM_S", 0.1):
+            first = self.threads.submit(barrier.wait)
+            wait_until(lambda: first.done() or barrier._run(barrier._reload()).failures, what="the next round")
+            self.assertFalse(first.done())
+            self.assertEqual({barrier.wait(), first.result()}, {0, 1})
+
+    def test_asyncio_and_cancellation(self):
+        async def use():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                barrier = await grid.barrier("tasks", 3, PATIENCE_S)
+                cancelled = asyncio.ensure_future(barrier.wait())
+                while not await barrier.count_waiting():
+                    pass
+                cancelled.cancel()
+                for _ in range(3):
+                    self.assertEqual(sorted(await asyncio.gather(*(barrier.wait() for _ in range(3)))), [0, 1, 2])
+                with self.assertRaises(mcomp.BrokenBarrier):
+                    await barrier.wait(0)
+                self.assertTrue(await barrier.is_broken())
+
+        with mock.patch.object(barriers, "CONFIRM_S", 0.1):
+            asyncio.run(use())
+
+    def test_wrong_arguments(self):
+        self.assertEqual(self.grid.barrier("alone", 1).wait(), 0)
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "for 1 parties, not 2", self.grid.barrier, "alone", 2)
+        for name, parties in ("", 2), ("none", 0):
+            self.assertRaises(mcomp.InvalidArgument, self.grid.barrier, name, parties)
+        self.assertRaises(TypeError, self.grid.barrier, 4, 4)
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,164 @@
+# SPDX-License-Identifier: Apache-2.0
+"""On a node's own machine, reads need no request, and still give what the server would."""
+
+from __future__ import annotations
+
+import asyncio
+import glob
+import multiprocessing
+import os
+import pathlib
+import signal
+import threading
+import unittest
+
+import support  # noqa: F401
+from lib import case, txn, wire
+from lib import grid as real
+from lib.waiting import PATIENCE_S
+
+import numpy as np
+
+import mcomp
+import mcomp.aio
+from mcomp._conn.local_memory import KEEPS_LOAD_ORDER
+
+ROWS = np.arange(0, 3000, 7)
+READS = {
+    "bytes": lambda a: np.frombuffer(a.region.read(0, 4000), "i8"),
+    "element": lambda a: a[5, 7],
+    "all": lambda a: a.read(),
+    "column": lambda a: a[:, 3].read(),
+    "rows": lambda a: a[ROWS],
+    "parts of rows": lambda a: a[ROWS, 5:9],
+}
+
+
+def keep_writing(config, stop):
+    """Gives all elements of some rows a new value, again and again."""
+    with mcomp.Grid(config, timeout=PATIENCE_S) as grid:
+        table = grid.region("table").array()
+        while not stop.is_set():
+            table.add_at(ROWS, 1)
+
+
+@unittest.skipUnless(KEEPS_LOAD_ORDER, "direct reads need x86-64")
+class DirectReads(unittest.TestCase):
+    def setUp(self):
+        # The size of a segment is no multiple of a stripe's.
+        self.real = self.enterContext(real.Grid(nodes=2, segment_size="1500KiB", server='max_message = "256KiB"'))
+        self.grid, self.other = (self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S)) for _ in range(2))
+        self.table = self.grid.create_region("table", shape=(3000, 100), dtype="i8").array()
+        self.table[...] = 1
+
+    def count_reads(self):
+        states = [self.other.status(node) for node in range(2)]
+        return sum(state.read.count + state.multi.count + state.transaction.count for state in states)
+
+    def assert_direct(self, value):
+        for name, read in READS.items():
+            read(self.table)  # may look the region up
+            before = self.count_reads()
+            self.assertEqual(set(np.ravel(read(self.table))), {value}, name)
+            self.assertEqual(self.count_reads(), before, name)
+
+    def is_mapped(self):
+        return f"mcomp.{self.real.name}." in pathlib.Path("/proc/self/maps").read_text(encoding="utf-8")
+
+    def test_reads_follow_restarts_and_new_memory(self):
+        self.assert_direct(1)
+        self.real.kill(0)
+        with mcomp.Grid(self.real.config, timeout=0.2) as hasty:
+            self.assertRaises(mcomp.Error, hasty.read, 0, 8)
+        self.assertRaises(mcomp.Error, self.grid.read, 0, 8, timeout=0.2)  # never from a dead server's memory
+        self.real.start(0)
+        self.table += 1
+        self.assert_direct(2)
+
+    def test_a_dropped_region_is_not_read(self):
+        self.assert_direct(1)
+        self.other.create_region("small", 4096)
+        self.other.drop_region("small")
+        for node in range(2):
+            with wire.Connection(self.real.port(node)) as connection:
+                connection.call("new_region_epoch")
+        self.table.read()
+        self.assert_direct(1)
+        self.other.drop_region("table")
+        self.other.create_region("secret", shape=(3000, 100), dtype="i8").array()[...] = 5
+        for read in READS.values():
+            self.assertRaises(mcomp.NotFound, read, self.table)
+
+    def test_a_prepared_transaction_is_waited_for(self):
+        self.assert_direct(1)
+        with wire.Connection(self.real.port(0)) as connection:
+            session = txn.Session(connection)
+            for number, name in enumerate(("bytes", "all", "column", "rows"), 2):
+                session.prepare(number, writes=[txn.write(self.table.address + 3 * 8, txn.word(number))])
+                commit = threading.Timer(0.05, session.decide, (number, True))
+                commit.start()
+                found = READS[name](self.table)
+                commit.join()
+                self.assertEqual(found.max(), number, name)
+
+    def test_rows_are_whole_beside_another_process(self):
+        context = multiprocessing.get_context("spawn")
+        stop = context.Event()
+        writer = context.Process(target=keep_writing, args=(self.real.config, stop))
+        writer.start()
+        self.addCleanup(writer.join)
+        self.addCleanup(stop.set)
+        while writer.is_alive() and self.table[0, 0] < case.scale(3000):
+            for found in self.table[ROWS], self.table[ROWS[:20]], self.table[:300].read(), self.table[::7, ::9].read():
+                self.assertFalse(np.ptp(found, axis=1).any())
+            self.assertFalse(np.ptp(self.table[ROWS[:20]]))  # they are in one request, and so from one instant
+        self.assertTrue(writer.is_alive())
+
+    def test_closing_unmaps_the_memory(self):
+        self.assertTrue(self.is_mapped())
+        self.grid.close()
+        self.other.close()
+        self.assertFalse(self.is_mapped())
+        for read in READS.values():
+            self.assertRaises(mcomp.Closed, read, self.table)
+
+    def test_asyncio_keeps_the_order_of_calls_and_lets_other_tasks_run(self):
+        async def use():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                table = (await grid.region("table")).array()
+                await table.read()
+                before = self.count_reads()
+                await table[ROWS], await table.read(), await grid.read(table.address, 8)
+                self.assertEqual(self.count_reads(), before)
+                _, found = await asyncio.gather(grid.write(table.address, txn.word(4)), grid.read(table.address, 8))
+                self.assertEqual(found, txn.word(4))
+                writing = asyncio.ensure_future(table[0, 0].write(6))
+                while await table[0, 0] != 6:
+                    pass
+                await writing
+
+        asyncio.run(use())
+
+    def test_a_view_survives_deleted_files(self):
+        view = self.table[:100].memory()
+        for path in glob.glob(f"/dev/shm/mcomp.{self.real.name}.0*"):
+            os.unlink(path)
+        self.real.kill(0, signal.SIGTERM)
+        self.real.start(0)
+        self.assertEqual(view.sum(), view.size)
+        self.table += 1
+        self.assertEqual(view.sum(), 2 * view.size)
+
+
+class Journal(unittest.TestCase):
+    def test_reads_go_to_the_server(self):
+        with real.JournaledGrid() as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
+            array = grid.create_region("array", shape=10, dtype="f8").array()
+            before = grid.status(0).read.count
+            self.assertFalse(array.read().any())
+            self.assertGreater(grid.status(0).read.count, before)
+            self.assertRaisesRegex(mcomp.FailedPrecondition, "has a journal", array.memory)
+
+
+if __name__ == "__main__":
+    case.main()

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The buffer that a client on a Unix socket may share with the server, to save the kernel's two copies of a long
+ *  write. The client can change it at any time, so it holds only the data of writes, which is copied once and never
+ *  interpreted. */
+#ifndef SERVER_CONN_SHARED_BUFFER_H
+#define SERVER_CONN_SHARED_BUFFER_H
+
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "net/wire/wire.h"
+
+#define SHARED_BUFFER_BYTES (4u << 20)
+
+/** Like recv() without blocking. If a suitable file arrives with the bytes and *buffer is NULL, maps it there. */
+ssize_t shared_buffer_receive(const uint8_t **buffer, int socket, void *to, size_t space);
+
+/** Unmaps a buffer, which may be NULL. */
+void shared_buffer_close(const uint8_t *buffer);
+
+/** Turns a decoded WriteShared into a Write, if its data is inside the buffer, which may be NULL. Otherwise it stays
+ *  without an operation, and is refused. */
+static inline void shared_buffer_resolve(const uint8_t *buffer, struct wire_request *request)
+{
+    if (__builtin_expect(request->is_shared_write, 0) && buffer && request->operand < SHARED_BUFFER_BYTES &&
+        request->length <= SHARED_BUFFER_BYTES - request->operand) {
+        request->op = WIRE_OP_WRITE;
+        request->data = buffer + request->operand;
+    }
+}
+
+#endif
