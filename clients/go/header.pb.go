@@ -44,7 +44,7 @@ type snapHeader struct {
 	WrittenBy      string   `protobuf:"bytes,16,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`                  // name and version of the software, at most 255 printable ASCII characters
 	LostBefore     []uint32 `protobuf:"varint,17,rep,packed,name=lost_before,json=lostBefore,proto3" json:"lost_before,omitempty"`       // for each node that lost its memory, the first round behind that: snapshots of lower rounds show bytes that were
 	// lost since. The last 8 of the grid, the last first
-	TakenFor     string `protobuf:"bytes,18,opt,name=taken_for,json=takenFor,proto3" json:"taken_for,omitempty"`              // the user who asked for it; empty: the schedule, an administrator, or a grid without a section security
+	TakenFor     string `protobuf:"bytes,18,opt,name=taken_for,json=takenFor,proto3" json:"taken_for,omitempty"`              // the user who asked for it; "*": an administrator, or anyone in a grid without a section security; empty: the schedule
 	InitialNodes uint32 `protobuf:"varint,19,opt,name=initial_nodes,json=initialNodes,proto3" json:"initial_nodes,omitempty"` // F, if the grid has added nodes; 0 means the same as `nodes`. The region directory ends at address F·k
 	Padding      []byte `protobuf:"bytes,127,opt,name=padding,proto3" json:"padding,omitempty"`                               // zeros, so that the record fills its room
 }

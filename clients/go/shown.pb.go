@@ -247,7 +247,7 @@ type ConnectedUser = pbConnectedUser
 //	PagesPreserved uint64 // pages that writers changed before they were captured, and kept a copy of
 //	WrittenBy      string // name and version of the software, at most 255 printable ASCII characters
 //	LostBefore     []uint32 // for each node that lost its memory, the first round behind that: snapshots of lower rounds show bytes that were
-//	TakenFor       string // the user who asked for it; empty: the schedule, an administrator, or a grid without a section security
+//	TakenFor       string // the user who asked for it; "*": an administrator, or anyone in a grid without a section security; empty: the schedule
 //	InitialNodes   uint32 // F, if the grid has added nodes; 0 means the same as `nodes`. The region directory ends at address F·k
 //	Padding        []byte // zeros, so that the record fills its room
 type SnapshotHeader = snapHeader

@@ -83,6 +83,7 @@ const struct command *const cli_commands[] = {
     &command_snapshot_status,
     &command_snapshot_list,
     &command_snapshot_fetch,
+    &command_snapshot_unlabel,
     &command_snapshot_show,
     &command_snapshot_verify,
     &command_snapshot_read,

@@ -7,7 +7,7 @@
 
 extern const struct command command_status, command_read, command_write, command_add, command_cas, command_load, command_save, command_bench,
     command_config_check, command_snapshot_now, command_snapshot_status, command_snapshot_list, command_snapshot_fetch,
-    command_snapshot_show, command_snapshot_verify,
+    command_snapshot_unlabel, command_snapshot_show, command_snapshot_verify,
     command_snapshot_read, command_snapshot_diff, command_snapshot_restore, command_serve, command_txn, command_txn_list, command_watch,
     command_map, command_stats, command_top, command_dump, command_completion, command_init, command_machine_list,
     command_doctor, command_recover, command_copies, command_cert_init, command_cert_node, command_cert_user, command_cert_admin, command_cert_renew,

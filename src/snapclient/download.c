@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "snapclient/label.h"
 
 /* Timeout of the first attempt, so that a dead node does not delay the fetch. Nodes get the full timeout only if none
  * has offered the file. */
@@ -212,6 +213,15 @@ enum mcomp_status download_check_age(const struct download *download, struct err
                    "%s is %s old, and the limit is %s: 'mcomp snapshot status' shows whether snapshots fail",
                    download->name, units_format_duration(now_ns - cut_ns, age),
                    units_format_duration(download->max_age_ns, limit));
+}
+
+enum mcomp_status download_resolve_label(struct download *download, struct err *err)
+{
+    char label[SNAPSHOT_NAME_BYTES];
+    const struct label_request request = {
+        .config = download->config, .proxy = download->proxy, .timeout_ns = download->timeout_ns, .label = label};
+    memcpy(label, download->name, sizeof label);
+    return label_is_key(label) ? label_request_run(&request, download->name, err) : MCOMP_OK;
 }
 
 enum mcomp_status download_find_copies(struct download *download, struct err *err)

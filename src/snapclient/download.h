@@ -51,6 +51,9 @@ uint64_t download_probe_timeout_ns(const struct download *download);
  *  Errors: NOT_FOUND; DATA_LOSS if a newer one is unreadable; the error of a node, if no other has a snapshot. */
 MUST_CHECK enum mcomp_status download_find_newest(struct download *download, struct err *err);
 
+/** If download->name is a label, replaces it with the name of its file. Errors: those of label_request_run(). */
+MUST_CHECK enum mcomp_status download_resolve_label(struct download *download, struct err *err);
+
 /** Gets the header from every node that has the file. Errors: NOT_FOUND if all nodes say so; otherwise the error of a
  *  node that may have it. */
 MUST_CHECK enum mcomp_status download_find_copies(struct download *download, struct err *err);

@@ -97,7 +97,7 @@ static enum mcomp_status open_one(struct exchange *exchange, struct tls_context 
     }
     if (status != MCOMP_OK)
         return wrap(exchange, err);
-    return exchange->proxy ? impersonate(exchange, deadline_ns, err) : MCOMP_OK;
+    return exchange->proxy && exchange->proxy->user.identity ? impersonate(exchange, deadline_ns, err) : MCOMP_OK;
 }
 
 /** Connect to one of two, and see whether it acts for the node: that is the one beside the server which serves it. *answered: it is there. */

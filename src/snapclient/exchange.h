@@ -30,7 +30,7 @@ static inline exchange_request exchange_request_of(Mcomp__Snapshot__V1__Request_
 /** Lets a node connect on behalf of a user. Wherever a function takes a proxy, NULL means that the program connects as itself. */
 struct exchange_proxy {
     struct tls_context *tls;               /* the node's; NULL if the grid has no TLS */
-    Mcomp__Snapshot__V1__Impersonate user; /* the first request of each connection */
+    Mcomp__Snapshot__V1__Impersonate user; /* the first request of each connection; if zeroed, the node acts as itself */
     int cancel_fd;                         /* once this is readable, every wait fails with CANCELLED */
 };
 

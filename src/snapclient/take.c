@@ -2,6 +2,7 @@
 #include "snapclient/take.h"
 
 #include "base/clock.h"
+#include "storage/snapshot/labels.h"
 
 #define MOVES_MAX 8u
 
@@ -64,7 +65,11 @@ static enum mcomp_status connect_to_leader(struct take *take, struct err *err)
 static enum mcomp_status send_request(struct take *take, struct err *err)
 {
     Mcomp__Snapshot__V1__TakeSnapshot message = MCOMP__SNAPSHOT__V1__TAKE_SNAPSHOT__INIT;
-    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT, &message);
+    Mcomp__Snapshot__V1__Label label = MCOMP__SNAPSHOT__V1__LABEL__INIT;
+    label.name = (char *)take->label;
+    exchange_request request = take->label
+                                   ? exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_LABELED, &label)
+                                   : exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT, &message);
     uint64_t deadline_ns = exchange_deadline(take->timeout_ns);
     enum mcomp_status status =
         exchange_open(&take->order, take->config, take->proxy, take->watch.node, deadline_ns, err);
@@ -90,6 +95,8 @@ static enum mcomp_status receive_result(struct take *take, uint64_t wait_ns, str
     status = exchange_judge(&take->order, take->result, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT, err);
     if (status == MCOMP_OK)
         take->state = TAKE_DONE;
+    if (status == MCOMP_UNIMPLEMENTED && take->label)
+        err_append(err, ": " LABELS_UPGRADE_TEXT);
     return status;
 }
 

@@ -19,11 +19,12 @@ enum take_state {
     TAKE_DONE
 };
 
-/** The caller sets the first three fields, and zeroes the others. */
+/** The caller sets the first four fields, and zeroes the others. */
 struct take {
     const struct config *config;        /* borrowed */
     const struct exchange_proxy *proxy; /* borrowed; may be NULL */
     uint64_t timeout_ns;                /* how long the leader may be unresponsive; 0 for no limit */
+    const char *label;                  /* borrowed; the label for the snapshot, or NULL */
 
     enum take_state state;
     struct exchange order, watch;

@@ -16,6 +16,8 @@
 #include "net/tls/context.h"
 #include "snapd/conn.h"
 #include "snapd/files/files.h"
+#include "snapd/labels/labeler.h"
+#include "snapd/labels/store.h"
 #include "snapd/round/director.h"
 #include "snapd/round/member.h"
 
@@ -76,12 +78,29 @@ static void run(struct running *running)
     ev_timer_stop(running->loop, &watchdog);
 }
 
+static void request_label_sync(struct snapd *snapd)
+{
+    labeler_wake(snapd->labeler);
+}
+
+static void request_retention(struct snapd *snapd)
+{
+    files_request_retention(snapd->files);
+}
+
 static enum mcomp_status start_threads(struct snapd *snapd, struct err *err)
 {
-    enum mcomp_status code = member_start(&snapd->member, snapd, err);
+    const struct label_store_callbacks callbacks = {.request_sync = request_label_sync, .request_retention = request_retention};
+    enum mcomp_status code = label_store_create(&snapd->labels, snapd, callbacks, err);
+    if (code == MCOMP_OK)
+        code = labeler_create(&snapd->labeler, snapd, err);
+    if (code == MCOMP_OK)
+        code = member_start(&snapd->member, snapd, err);
     if (code == MCOMP_OK)
         code = files_start(&snapd->files, snapd, err);
-    return code == MCOMP_OK ? director_start(&snapd->director, snapd, err) : code;
+    if (code == MCOMP_OK)
+        code = director_start(&snapd->director, snapd, err);
+    return code == MCOMP_OK ? labeler_start(snapd->labeler, err) : code;
 }
 
 /** This process's own address, and what it is called in mcomp.cfg. */
@@ -133,9 +152,12 @@ static enum mcomp_status serve(const struct config *config, uint32_t node, bool 
     if (code == MCOMP_OK)
         run(&running);
     listener_close(&running.listener);
+    labeler_stop(snapd->labeler);
     director_stop(snapd->director);
     deadline_enter_wait("closing the snapshot files");
     files_stop(snapd->files);
+    labeler_free(snapd->labeler);
+    label_store_free(snapd->labels);
     deadline_enter_wait("releasing the node's memory");
     member_stop(snapd->member);
     deadline_enter_work("exiting");
@@ -192,7 +214,7 @@ int main(int argc, char **argv)
     struct err err;
     enum mcomp_status code = check_addresses(&config, node, second, &err);
     if (code == MCOMP_OK) {
-        daemon_need_descriptors(CONNECTIONS_MAX + 3 * config_listed_nodes(&config) + OTHER_DESCRIPTORS +
+        daemon_need_descriptors(CONNECTIONS_MAX + 5 * config_listed_nodes(&config) + OTHER_DESCRIPTORS +
                                     (tls_context_get_default() ? TLS_ACCEPT_PENDING_MAX : 0),
                                 "fewer file descriptors than connections may need: raise the hard limit");
         code = serve(&config, node, second, &options, &err);

@@ -13,6 +13,7 @@
 #include "snapd/conn.h"
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
+#include "snapd/labels/labeler.h"
 #include "snapd/round/director.h"
 #include "snapd/round/member.h"
 
@@ -88,7 +89,12 @@ static enum mcomp_status check_rights(const struct rights *rights, const Request
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_END:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_COPY:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_MARK:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_SYNC_LABELS:
         return rights_check_privilege(rights, MAY_BE_NODE, "lead a snapshot", err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_RESOLVE_LABEL:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_DELETE_LABEL:
+        return rights_check_privilege(rights, MAY_SNAPSHOT, "use labels of snapshots", err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_LABELED:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT:
         return rights_check_privilege(rights, MAY_SNAPSHOT, "take snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
@@ -114,6 +120,9 @@ static bool is_allowed_via_gateway(const Request *request)
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_LABELED:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_RESOLVE_LABEL:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_DELETE_LABEL:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP__NOT_SET:
         return true;
     default:
@@ -140,6 +149,29 @@ static void read_mark(const Mcomp__Snapshot__V1__Mark *mark, struct task *task)
     task->idle = mark->idle;
     if (mark->seen.len == sizeof task->seen)
         memcpy(task->seen, mark->seen.data, sizeof task->seen);
+}
+
+/** Like take_operation(), for the operations on labels. Refuses any other as unknown. */
+static enum mcomp_status take_label_operation(struct task *task, const Request *request, struct err *err)
+{
+    switch (request->op_case) {
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_LABELED:
+        task->op = TASK_TAKE_SNAPSHOT;
+        if (label_check_name(request->take_labeled->name, err) != MCOMP_OK)
+            return err->code;
+        return label_make_key(task->label, task->user, request->take_labeled->name, err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_RESOLVE_LABEL:
+        task->op = TASK_RESOLVE_LABEL;
+        return label_make_key(task->label, task->user, request->resolve_label->name, err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_DELETE_LABEL:
+        task->op = TASK_DELETE_LABEL;
+        return label_make_key(task->label, task->user, request->delete_label->name, err);
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_SYNC_LABELS:
+        task->op = TASK_SYNC_LABELS;
+        return MCOMP_OK;
+    default:
+        return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to this version");
+    }
 }
 
 /** Copy what the operation says to the task. Errors: what is wrong with it. */
@@ -177,8 +209,6 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         return MCOMP_OK;
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT:
         task->op = TASK_TAKE_SNAPSHOT;
-        if (conn->rights && conn->rights->identity.role == IDENTITY_USER)
-            snprintf(task->user, sizeof task->user, "%s", conn->rights->identity.name);
         return MCOMP_OK;
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
         task->op = TASK_LIST;
@@ -200,7 +230,7 @@ static enum mcomp_status take_operation(const struct conn *conn, struct task *ta
         read_mark(request->mark, task);
         return MCOMP_OK;
     default:
-        return err_set(err, MCOMP_UNIMPLEMENTED, "the request has no operation known to this version");
+        return take_label_operation(task, request, err);
     }
 }
 
@@ -223,7 +253,9 @@ static void hand_over(struct conn *conn, const struct task *model, Request **req
         conn->froze = true;
     if (task->op < TASK_TAKE_SNAPSHOT)
         priority_background(task->op == TASK_PULL && !atomic_load(&snapd->hurries)); /* its answer is a lot to send; anything else is urgent */
-    if (task->op >= TASK_COPY) {
+    if (task->label[0]) {
+        labeler_put(snapd->labeler, task);
+    } else if (task->op >= TASK_COPY) {
         task->request = *request;
         *request = NULL;
         if (task->op == TASK_PULL_FILE)
@@ -237,10 +269,19 @@ static void hand_over(struct conn *conn, const struct task *model, Request **req
     }
 }
 
-/** Whether only the process that acts for the node may answer. Files are there whoever serves the node. */
+/** Whether only the process that acts for the node may answer. Files and labels are there whoever serves the node. */
 static bool is_of_node(const Request *request)
 {
-    return request->op_case != MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST && request->op_case != MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE;
+    switch (request->op_case) {
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_RESOLVE_LABEL:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_DELETE_LABEL:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_SYNC_LABELS:
+        return false;
+    default:
+        return true;
+    }
 }
 
 /** The node's other snapshot process acts for it, so whoever asks has to look for that one. */
@@ -273,7 +314,11 @@ static const char *operation_name(const Request *request)
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
         return "fetch-snapshot";
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_SNAPSHOT:
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_TAKE_LABELED:
         return "take-snapshot";
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_DELETE_LABEL:
+        return "delete-label";
+    case MCOMP__SNAPSHOT__V1__REQUEST__OP_RESOLVE_LABEL:
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
         return "list-snapshots";
     default:
@@ -350,6 +395,8 @@ static void run(struct conn *conn, Request **taken)
         return;
     }
     struct task task = {0};
+    if (conn->rights && conn->rights->identity.role == IDENTITY_USER)
+        snprintf(task.user, sizeof task.user, "%s", conn->rights->identity.name);
     enum mcomp_status code = take_operation(conn, &task, request, &err);
     if (code == MCOMP_OK && task.op == TASK_PULL_FILE && !request->pull_file->header)
         note_fetch(conn, request->pull_file->name);

@@ -4,7 +4,8 @@
  *    main loop   accepts connections, decodes requests, sends answers; answers RoundQuery itself
  *    member      this node's part in rounds: owns the attachment to the segment, freezes, cuts, captures
  *    director    leads, if it is this node's turn: rounds, the file, the list of files
- *    files       copies of files on other nodes, in the background */
+ *    files       copies of files on other nodes, in the background
+ *    labeler     sets, resolves and deletes labels, together with the other snapshot processes */
 #ifndef SNAPD_SNAPD_H
 #define SNAPD_SNAPD_H
 
@@ -17,6 +18,8 @@
 struct member;
 struct director;
 struct files;
+struct labeler;
+struct label_store;
 
 /** Owner: main(). Set before threads start; what is not const then looks after its own locks. */
 struct snapd {
@@ -28,12 +31,15 @@ struct snapd {
     struct member *member;       /* owned */
     struct director *director;   /* owned */
     struct files *files;         /* owned */
+    struct labeler *labeler;     /* owned */
+    struct label_store *labels;  /* owned */
     _Atomic uint64_t doubt_ns;   /* where the node has two processes: until then the server beside this one is taken not to serve it, monotonic */
     _Atomic uint64_t leader_offset_ns; /* the leader's wall clock minus this machine's at the last mark, modulo 2^64 */
     _Atomic bool awaits_marks;   /* a read of the past is waiting, so even an idle grid must write its marks to disk */
     _Atomic uint64_t mark_time_ns; /* time of the last mark that the server accepted, by the leader's steady clock */
     _Atomic uint64_t mark_began_ns; /* lower bound, on our monotonic clock, of when that mark began; write mark_time_ns first */
     _Atomic uint32_t spoiled_base; /* round of the newest base on which differentials have proved useless, here or in a copy; 0: none */
+    _Atomic uint32_t label_hold_round; /* round of the oldest file that awaits its label from this process; 0: none */
     _Atomic bool hurries;        /* this node's capture has to: see yield.h */
     _Atomic bool director_ended; /* the main loop may end; set before the last inbox_wake */
 };

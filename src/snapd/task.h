@@ -14,6 +14,7 @@
 #include "net/link/outgoing.h"
 #include "net/tls/identity.h"
 #include "snapshot.pb-c.h"
+#include "storage/snapshot/labels.h"
 
 struct conn;
 struct exchange_pull;
@@ -28,10 +29,13 @@ enum task_op {
     TASK_GONE, /* the connection is closed: a round that came over it is over. Has no answer; the member frees it */
     TASK_TAKE_SNAPSHOT,
     TASK_LIST,
-    TASK_COPY, /* this and those behind it are for the thread that looks after the files */
+    TASK_COPY, /* this and the next four are for the thread that looks after the files */
     TASK_OFFER,
     TASK_PULL_FILE,
-    TASK_NEWEST
+    TASK_NEWEST,
+    TASK_SYNC_LABELS,
+    TASK_RESOLVE_LABEL, /* this and the next are for the labeler */
+    TASK_DELETE_LABEL
 };
 
 struct task {
@@ -52,10 +56,13 @@ struct task {
     uint32_t base_round;    /* PULL */
     bool differential;      /* PULL */
     uint32_t failures;      /* TAKE_SNAPSHOT: rounds that were to serve it and did not come to their end */
-    char user[IDENTITY_NAME_BYTES_MAX + 1]; /* TAKE_SNAPSHOT: who asks; empty: an administrator, or nobody knows */
+    char user[IDENTITY_NAME_BYTES_MAX + 1]; /* who asks; empty: an administrator, or nobody knows */
+    /* RESOLVE_LABEL, DELETE_LABEL, TAKE_SNAPSHOT: the label's key, or empty. A labeled TAKE_SNAPSHOT goes to the labeler before and after the director */
+    char label[LABEL_KEY_BYTES];
+    char file[SNAPSHOT_NAME_BYTES]; /* labeled TAKE_SNAPSHOT: the new file, once there is one; `round` and `reply` are then set */
     bool started;           /* TAKE_SNAPSHOT: the round that runs serves it */
     atomic_bool abandoned;  /* the client is gone: nobody waits for the answer */
-    Mcomp__Snapshot__V1__Request *request; /* owned; COPY, PULL_FILE. NULL else */
+    Mcomp__Snapshot__V1__Request *request; /* owned; COPY and later operations. NULL else */
     struct outgoing *reply; /* owned; NULL in the end: memory was short, and the connection is closed */
     struct exchange_pull *own; /* owned; PULL of this process's own director: the answer, its data in reply. next_offset 0: it failed, and reply says why.
                                   NULL: reply is the whole answer */

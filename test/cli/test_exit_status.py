@@ -106,6 +106,8 @@ s1sss jobs schedule q digest --key digest --every 1h --timeout 2s
 01440 dict put gone k v
 01440 dict drop gone
 01xx0 snapshot now
+01xx0 snapshot now --label best
+01xx0 snapshot unlabel best
 01400 snapshot status
 01400 snapshot list
 01400 snapshot fetch newest backup.mcsnap
@@ -158,7 +160,7 @@ def run_row(grid: Grid, port: int, line: str, expected: str) -> str:
             return f"{line}: does not exit\n"
         finally:
             process.kill()
-    if words == ["snapshot", "now"] and expected == "0" and late(output):
+    if words[:2] == ["snapshot", "now"] and expected == "0" and late(output):
         return run_row(grid, port, line, expected)
     if not timeout and expected == "0" and process.returncode == 4:
         raise Late(output)

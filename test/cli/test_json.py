@@ -103,7 +103,7 @@ class Json(unittest.TestCase):
         """Runs a command, and returns the JSON documents that it prints, one per line."""
         if arguments[0] == "watch":
             return self.watch_documents(*arguments)
-        if arguments == ("snapshot", "now"):  # Grid.mcomp() repeats late rounds
+        if arguments[:2] == ("snapshot", "now"):  # Grid.mcomp() repeats late rounds
             return [json.loads(self.grid.mcomp("--json", *arguments).stdout)]
         done = run(
             "--json",
@@ -123,7 +123,7 @@ class Json(unittest.TestCase):
         return [json.loads(line) for line in lines.splitlines()]
 
     def test_large_integers_also_appear_as_strings(self) -> None:
-        file = os.path.join(self.grid.directory, "snapshots", next(iter(os.listdir(self.grid.path("snapshots")))))
+        file = os.path.join(self.grid.directory, "snapshots", min(os.listdir(self.grid.path("snapshots"))))
         calls: tuple[tuple[str | int, ...], ...] = (
             ("status",),
             ("doctor",),
@@ -150,9 +150,11 @@ class Json(unittest.TestCase):
             ("bench", "--seconds", "0.1", "--depth", 2),
             ("config check",),
             ("snapshot now",),
+            ("snapshot now", "--label", "best"),
             ("snapshot status",),
             ("snapshot list",),
             ("snapshot list", "--directory", os.path.dirname(file)),
+            ("snapshot unlabel", "best"),
             ("snapshot show", file),
             ("snapshot fetch", "newest", self.grid.path("newest.mcsnap")),
             ("snapshot verify", file),

@@ -29,7 +29,8 @@ GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "l
           "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status", "clear", "drop")),
           "mcomp-log.1": ("log", ("append", "read", "list", "status", "drop")),
           "mcomp-region.1": ("region", ("list", "show", "create", "grow", "drop", "trust", "repair", "scrub", "shrink")),
-          "mcomp-snapshot.1": ("snapshot", ("now", "status", "list", "fetch", "show", "verify", "read", "diff", "restore"))}  # one page for several commands
+          "mcomp-snapshot.1": ("snapshot", ("now", "status", "list", "fetch", "unlabel", "show", "verify", "read", "diff",
+                                             "restore"))}  # one page for several commands
 OTHERS = ("mcompd.8", "mcomp-setup.8", "mcomp-snapd.8", "mcomp.cfg.5", "libmcomp.3", "nbdkit-mcomp-plugin.1")
 
 

@@ -20,6 +20,7 @@ static struct snapshot_entry make_entry(const ListedFile *file)
     struct snapshot_entry entry = {.sound = true, .round = file->header->round, .cut_utc_ns = file->header->cut_utc_ns};
     snprintf(entry.name, sizeof entry.name, "%s", file->name);
     snprintf(entry.base, sizeof entry.base, "%s", file->base_name);
+    snprintf(entry.user, sizeof entry.user, "%s", file->requested ? SNAPSHOT_ANY_USER : "");
     return entry;
 }
 
@@ -34,13 +35,16 @@ static struct shortage count_files(const struct config *config, const struct mac
     uint32_t *holders = calloc(count, sizeof *holders), files = 0;
     struct shortage found = {0};
     uint8_t *reasons = malloc(count);
-    for (size_t first = 0, end = 0; entries && holders && reasons && first < count; first = end) {
+    bool *is_labeled = calloc(count, sizeof *is_labeled);
+    for (size_t first = 0, end = 0; entries && holders && reasons && is_labeled && first < count; first = end) {
         bool has_file[MACHINES_MAX] = {false};
+        is_labeled[files] = false;
         holders[files] = 0;
         for (; end < count && strcmp(copies[end].file->name, copies[first].file->name) == 0; end++) {
             const uint32_t machine = machines->of[copies[end].node][0];
             holders[files] += !has_file[machine];
             has_file[machine] = true;
+            is_labeled[files] |= copies[end].file->n_label > 0;
         }
         if (copies[first].file->header)
             entries[files++] = make_entry(copies[first].file);
@@ -48,11 +52,12 @@ static struct shortage count_files(const struct config *config, const struct mac
     retention_choose(&retention, entries, files, reasons);
     for (uint32_t i = 0; i < files; i++) {
         found.has_newest |= entries[i].round == newest_round && holders[i] < target;
-        found.older += entries[i].round < newest_round && reasons[i] && holders[i] < target;
+        found.older += entries[i].round < newest_round && (reasons[i] || is_labeled[i]) && holders[i] < target;
     }
     free(entries);
     free(holders);
     free(reasons);
+    free(is_labeled);
     return found;
 }
 

@@ -57,7 +57,7 @@ static void print_header(const Mcomp__Snapshot__V1__Header *header, bool has_cou
     printf("file            %s in %" PRIu64 " chunk%s, format %" PRIu32 "\n", units_format_bytes(file_bytes, a), chunks, chunks == 1 ? "" : "s",
            header->format_version);
     printf("written by      %s\n", OUTPUT_ESCAPED(header->written_by));
-    if (header->taken_for[0])
+    if (snapshot_is_user(header->taken_for))
         printf("taken for       user %s\n", text_quote(header->taken_for, (char[TEXT_QUOTE_BYTES]){0}));
 }
 

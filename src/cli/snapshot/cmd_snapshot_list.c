@@ -38,6 +38,8 @@ struct listed {
     uint64_t bytes, cut_utc_ns, grid_bytes, pause_ns;
     uint32_t round;
     bool is_abandoned;
+    char **label;
+    size_t labels;
     json_t *header; /* owned; NULL: damaged, or not asked for */
     const uint32_t *node; /* of those that have it, ascending; NULL: it is from a folder */
     size_t nodes;
@@ -122,6 +124,8 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
             is_repeated = strcmp(files[i].problem, files[older].problem) == 0;
         if (files[i].problem[0] && !is_repeated)
             printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
+        for (size_t j = 0; j < files[i].labels; j++)
+            printf("label %s is %s\n", OUTPUT_ESCAPED(files[i].label[j]), OUTPUT_ESCAPED(files[i].name));
         has_differentials |= files[i].base[0] != 0;
         has_abandoned |= files[i].is_abandoned;
     }
@@ -147,6 +151,10 @@ static enum cli_exit print_json(const struct cli *cli, struct listed *files, siz
         }
         if (files[i].is_abandoned)
             json_object_set_new(file, "abandoned", json_true());
+        if (files[i].labels > 0)
+            json_object_set_new(file, "labels", json_array());
+        for (size_t j = 0; j < files[i].labels; j++)
+            json_array_append_new(json_object_get(file, "labels"), output_json_text(files[i].label[j]));
         json_t *nodes = files[i].node ? json_array() : NULL;
         for (size_t j = 0; nodes && j < files[i].nodes; j++)
             json_array_append_new(nodes, json_integer(files[i].node[j]));
@@ -282,6 +290,10 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
                 files[count] = describe(file, cli->json);
                 files[count++].node = &node[i];
             }
+            if (file->n_label > files[count - 1].labels) {
+                files[count - 1].label = file->label;
+                files[count - 1].labels = file->n_label;
+            }
             files[count - 1].nodes++;
             files[count - 1].is_abandoned |= file->abandoned;
         }
@@ -298,6 +310,9 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
         print_verified(asked, nodes);
         print_past(asked, config);
     }
+    for (uint32_t i = 0; i < 2 * nodes; i++)
+        if (asked[i].response && asked[i].response->list->label_problem[0])
+            cli_message(cli, "warning: node %" PRIu32 " cannot read its labels: %s", i % nodes, asked[i].response->list->label_problem);
     for (uint32_t i = 0; i < nodes && !cli->json; i++)
         if (!asked[i].response)
             cli_message(cli, "files that only node %" PRIu32 " has are missing: %s", i, asked[i].err.text);
@@ -358,9 +373,9 @@ const struct command command_snapshot_list = {
     .summary = "list the snapshot files",
     .description = "List the snapshot files of all nodes, or those in a folder, newest first: round,\n"
                    "time, size of the file and of the grid, the longest pause of writers, and which\n"
-                   "nodes have the file. A size with + is that of a differential. Damaged files are\n"
-                   "listed with the problem. The nodes verify their newest file periodically; of the\n"
-                   "others, only the beginning and end are checked: see 'snapshot verify'.\n"
+                   "nodes have the file. A size with + is that of a differential. Labels and the\n"
+                   "problems of damaged files follow. The nodes verify their newest file regularly;\n"
+                   "of the others, only the beginning and end are checked: see 'snapshot verify'.\n"
                    "Exits 4 if no leading snapshot process can be reached.",
     .examples = "  mcomp snapshot list\n"
                 "  mcomp snapshot list --directory backup --grid demo\n"

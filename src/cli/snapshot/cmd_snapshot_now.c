@@ -15,6 +15,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "snapclient/listing.h"
 #include "snapclient/take.h"
+#include "storage/snapshot/labels.h"
 
 #define LOOK_NS UINT64_C(100000000) /* between two looks at the round */
 #define NODES_SHOWN 8u              /* the share of each is shown; of more nodes, the range */
@@ -23,6 +24,15 @@
 #define PAUSE_MS 50
 
 typedef Mcomp__Snapshot__V1__RoundStatus RoundStatus;
+
+struct now_settings {
+    const char *label;
+};
+
+static const struct arg_spec options[] = {
+    {.name = "label", .kind = ARG_TEXT, .value = "LABEL", .offset = offsetof(struct now_settings, label),
+     .help = "name the snapshot, and keep it until the label is\ngiven again or deleted"},
+};
 
 struct taking {
     const struct cli *cli;
@@ -80,7 +90,8 @@ static enum mcomp_status wait_for_snapshot(struct taking *taking, struct err *er
     while (take->state != TAKE_DONE) {
         enum take_state state = take->state;
         if (state == TAKE_CHECK && interrupt_take(&taking->interrupt))
-            return err_set(err, MCOMP_CANCELLED, "interrupted; the snapshot continues without this command");
+            return err_set(err, MCOMP_CANCELLED, "interrupted; the snapshot continues without this command%s",
+                           take->label ? ", but may not get its label" : "");
         enum mcomp_status status = take_step(take, LOOK_NS, err);
         if (status == MCOMP_OK) {
             end_ns = clock_mono_ns() + start_ns;
@@ -107,6 +118,8 @@ static enum cli_exit print_result(struct taking *taking, const Mcomp__Snapshot__
     if (cli->json) {
         json_t *document = json_pack("{s:o, s:o, s:i, s:o}", "file", output_json_text(result->file), "file_bytes", output_json_number(bytes), "leader",
                                      (int)result->leader, "header", header ? snapshot_header_json(header) : json_null());
+        if (taking->take.label)
+            json_object_set_new(document, "label", output_json_text(taking->take.label));
         return cli_json_done(cli, output_json(document));
     }
     char size[UNITS_TEXT_BYTES], pause[UNITS_TEXT_BYTES], duration[UNITS_TEXT_BYTES];
@@ -140,14 +153,17 @@ static enum cli_exit run_taking(struct taking *taking)
     return code;
 }
 
-static enum cli_exit run(const struct cli *cli, const void *opaque UNUSED)
+static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
+    const struct now_settings *settings = opaque;
     struct config config;
     struct err err;
+    if (settings->label && label_check_name(settings->label, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE, "--label: %s", err.text);
     enum cli_exit code = snapshot_configure_snapd(cli, &config);
     if (code != CLI_DONE)
         return code;
-    struct taking taking = {.cli = cli, .config = &config, .take = {.config = &config, .timeout_ns = snapshot_timeout_ns(cli)}};
+    struct taking taking = {.cli = cli, .config = &config, .take = {.config = &config, .timeout_ns = snapshot_timeout_ns(cli), .label = settings->label}};
     if (interrupt_open(&taking.interrupt, &err) == MCOMP_OK) {
         code = run_taking(&taking);
         interrupt_close(&taking.interrupt);
@@ -228,6 +244,9 @@ const struct command command_snapshot_now = {
                    "interrupted, the snapshot continues.\n"
                    "Exits 4 if no leading snapshot process can be reached.",
     .examples = "  mcomp snapshot now\n"
+                "  mcomp snapshot now --label best\n"
                 "  mcomp --json snapshot now | jq -r .file",
+    .options = ARG_TABLE(options),
+    .settings_bytes = sizeof(struct now_settings),
     .run = run,
 };

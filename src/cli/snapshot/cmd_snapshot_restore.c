@@ -24,7 +24,10 @@
 struct restore_settings {
     const char *file;
     struct arg_place at;
+    struct arg_list rest; /* the operands after ADDR, from which run() sets the next three */
     uint64_t length; /* 0: it is left out */
+    struct arg_place *others; /* ARG_OPERANDS_MAX elements */
+    size_t other_count;
     bool yes, force;
 };
 
@@ -39,8 +42,8 @@ static const struct arg_spec operands[] = {
     {.name = "FILE", .kind = ARG_FILE, .offset = offsetof(struct restore_settings, file), .help = SNAPSHOT_ARGUMENT_HELP},
     {.name = "ADDR", .kind = ARG_PLACE, .optional = true, .offset = offsetof(struct restore_settings, at),
      .help = "only this part: an address, or NAME or NAME+OFFSET of\na region"},
-    {.name = "LEN", .kind = ARG_BYTES, .optional = true, .offset = offsetof(struct restore_settings, length),
-     .help = "number of bytes; a region needs none"},
+    {.name = "LEN|NAME", .kind = ARG_LIST, .optional = true, .offset = offsetof(struct restore_settings, rest),
+     .help = "number of bytes, which a region does not need; or\nthe names of further regions"},
 };
 
 /* ---- before anything is changed ---- */
@@ -257,11 +260,48 @@ static enum cli_exit run_whole(const struct cli *cli, const struct restore_setti
     return code;
 }
 
+static struct restore_part select_name(const struct restore_part *first, const struct restore_settings *settings, size_t i)
+{
+    struct restore_part part = *first;
+    part.location = i == 0 ? settings->at : settings->others[i - 1];
+    place_disambiguate_in_snapshot(part.reader, true, &part.location);
+    return part;
+}
+
+/** Restores several regions from one snapshot, after checking them all and asking once. */
+static enum cli_exit restore_names(const struct cli *cli, const struct restore_settings *settings, struct restore_part *first)
+{
+    char when[SNAPSHOT_TIME_BYTES];
+    size_t count = settings->other_count + 1;
+    for (size_t i = 0; i < count; i++) {
+        const struct restore_part part = select_name(first, settings, i);
+        enum cli_exit code = restore_part_check(cli, &part);
+        if (code != CLI_DONE)
+            return code;
+    }
+    if (!first->yes) {
+        fprintf(stderr, "This replaces the data of these %zu names with that of %s.\nAre you sure? [y/N] ", count,
+                snapshot_format_time(snapshot_reader_header(first->reader)->cut_utc_ns, when));
+        if (!cli_is_agreed())
+            return cli_quit(cli, CLI_FAILED, "nothing was changed");
+    }
+    first->yes = true;
+    for (size_t i = 0; i < count; i++) {
+        const struct restore_part part = select_name(first, settings, i);
+        enum cli_exit code = restore_part(cli, &part);
+        if (code != CLI_DONE) {
+            cli_message(cli, "only the first %zu of the %zu names are restored", i, count);
+            return code;
+        }
+    }
+    return CLI_DONE;
+}
+
 static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid,
                                             const struct quota_report *users)
 {
     const struct snapshot_part wanted = {.location = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true,
-                                         .with_directory = users->count > 0};
+                                         .with_directory = users->count > 0, .others = settings->others, .other_count = settings->other_count};
     struct snapshot_argument argument;
     struct snapshot_reader *reader;
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
@@ -270,7 +310,7 @@ static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct 
     warn_if_foreign(cli, grid, reader);
     struct restore_part part = {grid, reader, argument.name, settings->file, wanted.location, wanted.length, settings->yes, settings->force, users};
     place_disambiguate_in_snapshot(reader, true, &part.location);
-    code = restore_part(cli, &part);
+    code = settings->other_count > 0 ? restore_names(cli, settings, &part) : restore_part(cli, &part);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);
     return code;
@@ -286,10 +326,33 @@ static enum cli_exit run_part(const struct cli *cli, const struct restore_settin
     return code;
 }
 
+/** Parses the operands after ADDR: a length, which never starts like a name, or further names. Errors: INVALID_ARGUMENT. */
+static enum mcomp_status parse_rest(struct restore_settings *settings, struct err *err)
+{
+    static const struct arg_spec length = {.name = "LEN", .kind = ARG_BYTES}, name = {.name = "NAME", .kind = ARG_PLACE};
+    const struct arg_list *rest = &settings->rest;
+    bool are_names = settings->at.region != NULL;
+    for (size_t i = 0; i < rest->count && are_names; i++)
+        are_names = args_value(&name, rest->items[i], &settings->others[i], err) == MCOMP_OK && settings->others[i].region;
+    if (are_names || rest->count == 0) {
+        settings->other_count = rest->count;
+        return MCOMP_OK;
+    }
+    if (rest->count > 1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "unexpected argument: give ADDR and LEN, or only the names of regions");
+    return args_value(&length, rest->items[0], &settings->length, err) == MCOMP_OK ? MCOMP_OK : err_wrap(err, err->code, "LEN");
+}
+
 static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
-    const struct restore_settings *settings = opaque;
+    struct restore_settings parsed = *(const struct restore_settings *)opaque;
+    const struct restore_settings *settings = &parsed;
+    struct arg_place others[ARG_OPERANDS_MAX];
     struct mcomp *grid;
+    struct err err;
+    parsed.others = others;
+    if (parse_rest(&parsed, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE, "%s", err.text);
     if (!settings->yes && !(isatty(STDIN_FILENO) && cli->err_terminal))
         return cli_quit(cli, CLI_USAGE, "this replaces data in the grid, and there is no terminal: confirm with --yes");
     if (!settings->at.region && settings->at.address != WHOLE && settings->length == 0)
@@ -316,8 +379,10 @@ const struct command command_snapshot_restore = {
                    "With ADDR, only that range or region goes back, and the grid serves meanwhile:\n"
                    "up to max_message bytes at one instant, more in pieces. The region dict/NAME is\n"
                    "dictionary NAME, whose entries come back one by one. Only that part is fetched.\n"
+                   "Several names are restored from the same snapshot, one after another.\n"
                    "Asks for confirmation on a terminal; in scripts, use --yes.",
     .examples = "  mcomp snapshot restore newest\n"
+                "  mcomp snapshot restore best weights bias dict/runs\n"
                 "  mcomp snapshot restore --yes newest 0x1000 64KiB\n"
                 "  mcomp --json snapshot restore --yes yesterday.mcsnap | jq .bytes_per_s",
     .options = ARG_TABLE(options),

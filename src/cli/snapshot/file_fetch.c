@@ -411,9 +411,10 @@ static enum mcomp_status fetch_time(struct fetcher *fetcher, const char *text, c
 static enum mcomp_status fetch_snapshot(struct fetcher *fetcher, const char *name, const struct snapshot_part *part,
                                         struct err *err)
 {
-    snprintf(fetcher->download.name, sizeof fetcher->download.name, "%s", name);
     const bool is_newest = strcmp(name, FILE_FETCH_NEWEST) == 0;
-    enum mcomp_status status = is_newest ? download_find_newest(&fetcher->download, err) : MCOMP_OK;
+    snprintf(fetcher->download.name, sizeof fetcher->download.name, "%s", name);
+    enum mcomp_status status =
+        is_newest ? download_find_newest(&fetcher->download, err) : download_resolve_label(&fetcher->download, err);
     if (status == MCOMP_OK)
         status = download_find_copies(&fetcher->download, err);
     if (status == MCOMP_OK)

@@ -23,14 +23,12 @@ struct fetched_file {
     struct file_summary summary;
 };
 
-/** Fetches `name`, which is a snapshot name, FILE_FETCH_NEWEST, or "@" followed by a time (see past_time.h). If `part`
- *  is not NULL, fetches only the addresses needed to read that part. Verifies each chunk, and switches to another node
- *  if one fails or has a corrupt copy. For `max_age_ns`, see struct download.
- *  Blocks, shows progress on a terminal, and prints warnings. Removes the partial file if a signal terminates the
- *  process.
- *  Errors: INVALID_ARGUMENT for a bad time; NOT_FOUND if no node has the data; UNAVAILABLE or DEADLINE_EXCEEDED if a
- *  node is unreachable; FAILED_PRECONDITION if the newest snapshot is abandoned, or the journals lack the time;
- * DATA_LOSS; write errors. */
+/** Fetches `name`, which is a snapshot name, a label, FILE_FETCH_NEWEST, or "@" followed by a time (see past_time.h).
+ * If `part` is not NULL, fetches only the addresses needed to read that part. Verifies each chunk, and switches to
+ * another node if one fails or has a corrupt copy. For `max_age_ns`, see struct download. Blocks, shows progress on a
+ * terminal, and prints warnings. Removes the partial file if a signal terminates the process. Errors: INVALID_ARGUMENT
+ * for a bad time; NOT_FOUND if no node has the data; UNAVAILABLE or DEADLINE_EXCEEDED if a node is unreachable;
+ * FAILED_PRECONDITION if the newest snapshot is abandoned, or the journals lack the time; DATA_LOSS; write errors. */
 MUST_CHECK enum mcomp_status file_fetch(const struct cli *cli, const struct config *config, const char *name,
                                         const struct snapshot_part *part, uint64_t max_age_ns,
                                         struct fetched_file *file, struct err *err);

@@ -320,22 +320,42 @@ static enum cli_exit check_suspects(const struct cli *cli, const struct restore_
     return CLI_DONE;
 }
 
-enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part)
+/** Looks up the named region in the snapshot, and checks that it may be restored. */
+static enum cli_exit find_source(const struct cli *cli, const struct restore_part *part, struct mcomp_region_info *info)
 {
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES];
-    struct mcomp_region_info info;
     struct err err;
-    if (!part->location.region)
-        return restore_bytes(cli, part, NULL);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(part->location.region, "+"), part->location.region);
-    if (place_find_snapshot_region(part->reader, name, &info, &err) != MCOMP_OK)
+    if (place_find_snapshot_region(part->reader, name, info, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (region_part_number(&info, base_name))
+    if (region_part_number(info, base_name))
         return cli_quit(
             cli, CLI_FAILED,
             "%s is a part of a dictionary on several nodes, which can only be restored as a whole: restore %s", name,
             base_name);
-    enum cli_exit code = check_suspects(cli, part, &info);
+    return check_suspects(cli, part, info);
+}
+
+enum cli_exit restore_part_check(const struct cli *cli, const struct restore_part *part)
+{
+    struct mcomp_region_info info = {0};
+    struct arg_place from = part->location, to;
+    uint64_t length = part->length;
+    enum cli_exit code = find_source(cli, part, &info);
+    if (code != CLI_DONE || starts_with(info.name, REGION_DICT_PREFIX) || is_queue_or_log(&info))
+        return code;
+    code = place_resolve_in_snapshot(cli, part->reader, &from, &length);
+    if (code == CLI_DONE)
+        code = restore_verify_range(cli, part, from.address, length);
+    return code == CLI_DONE ? find_target(cli, part, &info, false, &to, length) : code;
+}
+
+enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part)
+{
+    struct mcomp_region_info info = {0};
+    if (!part->location.region)
+        return restore_bytes(cli, part, NULL);
+    enum cli_exit code = find_source(cli, part, &info);
     if (code != CLI_DONE)
         return code;
     if (starts_with(info.name, REGION_DICT_PREFIX))

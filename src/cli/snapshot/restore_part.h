@@ -26,4 +26,8 @@ struct restore_part {
  *  restore_dict.h). */
 enum cli_exit restore_part(const struct cli *cli, const struct restore_part *part);
 
+/** Checks, without changing anything, that the snapshot has the named region. For a plain region, also checks that its
+ *  data is intact and fits the live one. Reports any error. */
+enum cli_exit restore_part_check(const struct cli *cli, const struct restore_part *part);
+
 #endif

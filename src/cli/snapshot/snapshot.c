@@ -72,7 +72,7 @@ json_t *snapshot_header_json(const Mcomp__Snapshot__V1__Header *header)
                                (int)header->page_bytes, "chunk_bytes", (int)header->chunk_bytes, "written_by", output_json_text(header->written_by),
                                "round", json_integer(header->round));
     json_object_set_new(object, "initial_nodes", json_integer(snapshot_initial_nodes(header)));
-    if (header->taken_for[0])
+    if (snapshot_is_user(header->taken_for))
         json_object_set_new(object, "taken_for", output_json_text(header->taken_for));
     const struct {
         const char *key;

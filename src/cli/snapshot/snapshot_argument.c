@@ -12,6 +12,7 @@
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot.h"
+#include "storage/snapshot/labels.h"
 
 /* Length of a snapshot name after the grid name. */
 #define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1)
@@ -33,7 +34,8 @@ static enum mcomp_status fetch(const struct cli *cli, const struct config *confi
 {
     char quoted[TEXT_QUOTE_BYTES];
     struct fetched_file file;
-    if (text[0] != '@' && strcmp(text, FILE_FETCH_NEWEST) != 0 && !snapshot_is_name(text, config->grid))
+    if (text[0] != '@' && strcmp(text, FILE_FETCH_NEWEST) != 0 && !snapshot_is_name(text, config->grid) &&
+        !label_is_key(text))
         return err_set(err, MCOMP_NOT_FOUND,
                        "%s is not the name of a snapshot of grid %s: 'mcomp snapshot list' shows them",
                        text_quote(text, quoted), config->grid);
@@ -58,7 +60,8 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
     if (code != CLI_DONE)
         return code;
     if (!cli->connect && config_load_client(&config, cli->config_path, &err) != MCOMP_OK) {
-        (void)err_wrap(&err, MCOMP_NOT_FOUND, "the grid cannot be asked for %s", text);
+        (void)err_wrap(&err, MCOMP_NOT_FOUND, "%sthe grid cannot be asked for %s",
+                       label_is_key(text) ? "there is no such file here, and " : "", text);
         return cli_fail_err(cli, &err);
     }
     if (!cli->connect)
@@ -96,7 +99,8 @@ static enum cli_exit open_local_or_remote(const struct cli *cli, const char *tex
     bool exists = stat(text, &info) == 0;
     if (exists ? S_ISFIFO(info.st_mode) : strcmp(text, "-") == 0)
         return open_stream(cli, text, argument);
-    if (!exists && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text)))
+    bool is_label = label_is_key(text) && (!exists || S_ISDIR(info.st_mode));
+    if (is_label || (!exists && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text))))
         return open_remote(cli, text, part, 0, argument);
     *argument = (struct snapshot_argument){.fd = -1};
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);

@@ -10,7 +10,7 @@
 #include "cli/snapshot/snapshot_part.h"
 
 #define SNAPSHOT_ARGUMENT_HELP \
-    "a snapshot file, or - for standard input; or the\nname of one that a node has, 'newest', or a\ntime: @16:44:10, @-5min"
+    "a snapshot file, or - for standard input; or the\nname or label of one that a node has, 'newest',\nor a time: @16:44:10, @-5min"
 
 struct snapshot_argument {
     char path[PATH_MAX];           /* Path for reading the snapshot. Valid until it is closed. */
@@ -20,9 +20,10 @@ struct snapshot_argument {
     struct file_summary summary;
 };
 
-/** Resolves `text`. An existing file takes precedence. Otherwise "newest", a snapshot name or @TIME (past_time.h) is
- *  fetched from the grid (file_fetch.h), and "-" is the standard input. Anything else is treated as a path, which will
- * fail when it is opened. Reports any error. On CLI_DONE, the caller must call snapshot_argument_close(). */
+/** Resolves `text`. An existing file takes precedence. Otherwise "newest", a snapshot name, a label or @TIME
+ * (past_time.h) is fetched from the grid (file_fetch.h), and "-" is the standard input. Anything else is treated as a
+ * path, which will fail when it is opened. Reports any error. On CLI_DONE, the caller must call
+ * snapshot_argument_close(). */
 MUST_CHECK enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text,
                                                 struct snapshot_argument *argument);
 

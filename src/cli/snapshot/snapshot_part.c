@@ -45,11 +45,10 @@ static enum mcomp_status read_directory(void *self, uint64_t address, void *byte
     return snapshot_reader_read(lookup->excerpt, address, length, bytes, err);
 }
 
-static void add_regions(const struct snapshot_part *part, const struct region_directory *directory,
-                        struct snapshot_ranges *needed)
+static void add_regions(const struct snapshot_part *part, struct arg_place place,
+                        const struct region_directory *directory, struct snapshot_ranges *needed)
 {
     char name[MCOMP_REGION_NAME_BYTES], base_name[MCOMP_REGION_NAME_BYTES], fields_name[FIELDS_NAME_BYTES];
-    struct arg_place place = part->location;
     place_disambiguate(directory, part->whole_structure, &place);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(place.region, "+"), place.region);
     snprintf(fields_name, sizeof fields_name, "%s" FIELDS_SUFFIX, name);
@@ -81,7 +80,9 @@ bool snapshot_part_extend_ranges(const struct snapshot_part *part, struct snapsh
     if ((part->location.region || part->with_directory) &&
         region_directory_read(&directory, &source, &ignored) == MCOMP_OK) {
         if (part->location.region)
-            add_regions(part, &directory, &lookup.needed);
+            add_regions(part, part->location, &directory, &lookup.needed);
+        for (size_t i = 0; i < part->other_count; i++)
+            add_regions(part, part->others[i], &directory, &lookup.needed);
         region_directory_free(&directory);
     }
     bool is_missing = !snapshot_ranges_contain_all(ranges, &lookup.needed);

@@ -80,6 +80,7 @@ struct files {
     pthread_t thread;
     struct inbox inbox;
     _Atomic bool is_leader, rescan; /* set by other threads: this node is the leader; the directory needs a rescan */
+    _Atomic bool needs_retention;   /* see files_request_retention() */
     struct ev_loop *loop;           /* owned */
     ev_timer due;
     struct dialler dialler;

@@ -13,6 +13,7 @@
 #include "config/addresses.h"
 #include "config/keepers.h"
 #include "snapd/files/copying.h"
+#include "snapd/labels/store.h"
 #include "storage/snapshot/retention.h"
 
 typedef Mcomp__Snapshot__V1__Copy Copy;
@@ -47,10 +48,9 @@ static void fail_fetch(struct fetch *fetch, const struct err *err)
 
 /** Adds the offered file to *list and runs retention. Sets *outcome to COPYING if the file would be kept, else to
  *  UNWANTED. */
-static enum mcomp_status check_retention(const struct config *config, struct snapshot_entry **list, size_t count,
+static enum mcomp_status check_retention(const struct snapd *snapd, struct snapshot_entry **list, size_t count,
                                          const Copy *copy, Outcome *outcome, struct err *err)
 {
-    struct retention retention = files_retention_policy(config);
     struct snapshot_entry *entries = realloc(*list, (count + 1) * sizeof *entries);
     uint8_t *reasons = malloc(count + 1);
     size_t at = 0;
@@ -64,13 +64,19 @@ static enum mcomp_status check_retention(const struct config *config, struct sna
     memmove(&entries[at + 1], &entries[at], (count - at) * sizeof *entries);
     entries[at] =
         (struct snapshot_entry){.sound = true, .round = copy->header->round, .cut_utc_ns = copy->header->cut_utc_ns};
+    snprintf(entries[at].name, sizeof entries[at].name, "%s", copy->name);
     snprintf(entries[at].user, sizeof entries[at].user, "%s", copy->header->taken_for);
     if (copy->differential)
         snprintf(entries[at].base, sizeof entries[at].base, "%s", copy->differential->base_name);
     for (size_t i = 0; i < copy->header->n_lost_before; i++)
         losses_add(&entries[at].losses, copy->header->lost_before[i]);
+    if (copy->labels_digest) /* the sender may know of a label for the file */
+        label_store_compare(snapd->labels, copy->labels_digest);
+    struct label_table labels;
+    struct retention retention = files_retention_policy(snapd, &labels);
     retention_choose(&retention, entries, count + 1, reasons);
     *outcome = reasons[at] ? COPYING : UNWANTED;
+    label_table_free(&labels);
     free(reasons);
     return MCOMP_OK;
 }
@@ -116,7 +122,7 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
     else if (own && !(own->is_orphan && lacks_base))
         code = err_set(err, MCOMP_FAILED_PRECONDITION, "a damaged file has its name: %s", own->problem);
     else if (code == MCOMP_OK && !own && !copy->is_base)
-        code = check_retention(files->config, &entries, count, copy, outcome, err);
+        code = check_retention(files->snapd, &entries, count, copy, outcome, err);
     if (*outcome == COPYING && lacks_base)
         *outcome = base_problem;
     free(entries);
@@ -161,7 +167,7 @@ static void request_chunks(struct files *files, uint64_t now_ns)
 static void apply_retention(const struct files *files)
 {
     struct err err;
-    if (files_apply_retention(files->config, &err) != MCOMP_OK)
+    if (files_apply_retention(files->snapd, &err) != MCOMP_OK)
         log_err(LOG_WARN, "copy", "retain", "", &err);
 }
 

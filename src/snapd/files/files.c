@@ -12,22 +12,37 @@
 #include "base/log.h"
 #include "snapd/files/copying.h"
 #include "snapd/files/outdated.h"
+#include "snapd/labels/store.h"
+#include "snapd/labels/sync.h"
 
 #define NICE 10
 #define BEST_EFFORT_LAST (2 << 13 | 7) /* for ioprio_set(2): best-effort class, lowest priority */
 
 /* ---- retention ---- */
 
-struct retention files_retention_policy(const struct config *config)
+struct retention files_retention_policy(const struct snapd *snapd, struct label_table *labels)
 {
-    return (struct retention){
+    const struct config *config = snapd->config;
+    struct retention retention = {
         .keep = config->snapshot.keep, .hourly = config->snapshot.keep_hourly, .daily = config->snapshot.keep_daily};
+    label_store_protect(snapd->labels, &retention, labels);
+    return retention;
 }
 
-enum mcomp_status files_apply_retention(const struct config *config, struct err *err)
+/** `restored` is as in struct retention. */
+static enum mcomp_status retain(const struct snapd *snapd, uint64_t restored, struct err *err)
 {
-    struct retention retention = files_retention_policy(config);
-    return snapshot_retain(config->snapshot.directory, config->grid, &retention, err);
+    struct label_table labels;
+    struct retention retention = files_retention_policy(snapd, &labels);
+    retention.restored = restored;
+    enum mcomp_status code = snapshot_retain(snapd->config->snapshot.directory, snapd->config->grid, &retention, err);
+    label_table_free(&labels);
+    return code;
+}
+
+enum mcomp_status files_apply_retention(const struct snapd *snapd, struct err *err)
+{
+    return retain(snapd, 0, err);
 }
 
 static size_t count_files(const struct config *config, uint32_t *newest_round)
@@ -46,7 +61,6 @@ static size_t count_files(const struct config *config, uint32_t *newest_round)
 bool files_free_space(const struct snapd *snapd)
 {
     const struct config *config = snapd->config;
-    struct retention retention = files_retention_policy(config);
     struct segment_found found;
     struct err err;
     uint32_t newest_round;
@@ -54,9 +68,8 @@ bool files_free_space(const struct snapd *snapd)
     if (segment_find(config->grid, snapd_memory(snapd), &found, &err) != MCOMP_OK || !found.whole)
         return false;
     size_t count = count_files(config, &newest_round);
-    if (newest_round <= found.back_round) /* A recovery would skip all other files. */
-        retention.restored = found.back_file;
-    if (snapshot_retain(config->snapshot.directory, config->grid, &retention, &err) != MCOMP_OK)
+    /* Until there is a later snapshot, a recovery would skip all files but the restored one. */
+    if (retain(snapd, newest_round <= found.back_round ? found.back_file : 0, &err) != MCOMP_OK)
         log_err(LOG_WARN, "round", "retain", "", &err);
     return count_files(config, &newest_round) < count;
 }
@@ -245,6 +258,8 @@ static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
     struct files *files = watcher->data;
     uint64_t now_ns = clock_mono_ns();
+    if (atomic_exchange(&files->needs_retention, false))
+        (void)files_free_space(files->snapd);
     verify_on_timer(files, now_ns);
     fetch_on_timer(files, now_ns);
     offer_on_timer(files, now_ns);
@@ -274,6 +289,8 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
             offer_on_request(files, task, clock_mono_ns());
         else if (task->op == TASK_PULL_FILE)
             handle_pull(files, task);
+        else if (task->op == TASK_SYNC_LABELS)
+            label_sync_answer(files->snapd, task);
         else
             handle_newest_query(files, task);
         snapd_return(files->snapd, task);
@@ -305,6 +322,12 @@ void files_rescan(struct files *files, bool is_leader)
 {
     atomic_store(&files->is_leader, is_leader);
     atomic_store(&files->rescan, true);
+    inbox_wake(&files->inbox);
+}
+
+void files_request_retention(struct files *files)
+{
+    atomic_store(&files->needs_retention, true);
     inbox_wake(&files->inbox);
 }
 

@@ -20,19 +20,23 @@ MUST_CHECK enum mcomp_status files_start(struct files **files, struct snapd *sna
 /** Stops the thread and discards any copy in progress. Accepts NULL. */
 void files_stop(struct files *files);
 
-/** Queues a COPY, PULL_FILE or NEWEST task. Thread-safe. */
+/** Queues a COPY, OFFER, PULL_FILE, NEWEST or SYNC_LABELS task. Thread-safe. */
 void files_submit_task(struct files *files, struct task *task);
 
 /** Requests a rescan of the directory for new files. Set `is_leader` if this node is responsible for replicating them.
  *  Thread-safe. */
 void files_rescan(struct files *files, bool is_leader);
 
-/** Returns the configured retention policy. */
-struct retention files_retention_policy(const struct config *config);
-/** Deletes the snapshot files that the retention policy does not keep. Errors: see snapshot_retain(). */
-MUST_CHECK enum mcomp_status files_apply_retention(const struct config *config, struct err *err);
+/** Has the thread call files_free_space(), because files may have lost their labels. Thread-safe. */
+void files_request_retention(struct files *files);
 
-/** Applies the retention policy because a new file does not fit. Returns true if that deleted any. Thread-safe. */
+/** Returns the retention policy, which points to *labels. The caller frees that table. Blocks. */
+struct retention files_retention_policy(const struct snapd *snapd, struct label_table *labels);
+/** Deletes the snapshot files that the retention policy does not keep. Errors: see snapshot_retain(). */
+MUST_CHECK enum mcomp_status files_apply_retention(const struct snapd *snapd, struct err *err);
+
+/** Applies the retention policy without a new file, as when that does not fit. Returns true if that deleted any.
+ * Thread-safe. */
 bool files_free_space(const struct snapd *snapd);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "snapd/exchange.h"
 #include "snapd/files/outdated.h"
+#include "snapd/labels/store.h"
 #include "snapd/past/pull.h"
 #include "storage/snapshot/file.h"
 
@@ -31,6 +32,7 @@ static void fill_file(Mcomp__Snapshot__V1__ListResult__File *file, Mcomp__Snapsh
     file->bytes = entry->sound ? entry->merged_bytes : entry->bytes;
     file->differential_bytes = entry->base[0] ? entry->bytes : 0;
     file->base_name = entry->base;
+    file->requested = entry->user[0] != 0;
     if (!snapshot_entry_is_intact(entry)) {
         file->problem = entry->problem;
         return;
@@ -44,9 +46,24 @@ struct listed {
     Mcomp__Snapshot__V1__Header header;
 };
 
-/** NULL: out of memory. */
-static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, struct snapd *snapd)
+/** Gives the file its labels, and stores their pointers from `next` on. Returns the first unused element. */
+static char **add_labels(Mcomp__Snapshot__V1__ListResult__File *file, const struct label_table *labels, const char *user, char **next)
 {
+    file->label = next;
+    for (size_t i = 0; i < labels->count; i++) {
+        const struct label *label = &labels->label[i];
+        const char *name = label_name_for(label, user);
+        if (name && strcmp(label->file, file->name) == 0)
+            file->label[file->n_label++] = (char *)name;
+    }
+    return next + file->n_label;
+}
+
+/** NULL: out of memory. */
+static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, struct snapd *snapd, const char *user)
+{
+    struct label_table labels;
+    struct err problem;
     Mcomp__Snapshot__V1__ListResult list = MCOMP__SNAPSHOT__V1__LIST_RESULT__INIT;
     Mcomp__Snapshot__V1__Response response = MCOMP__SNAPSHOT__V1__RESPONSE__INIT;
     Mcomp__Snapshot__V1__Verification verified;
@@ -54,12 +71,16 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
     list.verified = board_get_verified(&snapd->board, &verified, verified_name);
     struct listed *listed = calloc(count + 1, sizeof *listed);
     list.file = calloc(count + 1, sizeof *list.file);
+    if (label_store_read(snapd->labels, &labels, &problem) != MCOMP_OK)
+        list.label_problem = problem.text;
+    char **names = calloc(labels.count + 1, sizeof *names), **next_name = names;
     struct outgoing *out = NULL;
-    if (listed && list.file) {
+    if (listed && list.file && names) {
         const struct abandoned_rounds abandoned = outdated_find_abandoned(snapd, entries, count);
         for (size_t i = 0; i < count; i++) {
             fill_file(&listed[i].file, &listed[i].header, &entries[i], snapd->config->grid);
             listed[i].file.abandoned = outdated_is_abandoned(abandoned, entries[i].round);
+            next_name = add_labels(&listed[i].file, &labels, user, next_name);
             list.file[i] = &listed[i].file;
         }
         list.n_file = count;
@@ -69,12 +90,14 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
         response.list = &list;
         out = exchange_result(id, &response);
     }
+    free(names);
+    label_table_free(&labels);
     free(list.file);
     free(listed);
     return out;
 }
 
-struct outgoing *listing_answer(struct snapd *snapd, uint64_t id)
+struct outgoing *listing_answer(struct snapd *snapd, uint64_t id, const char *user)
 {
     const struct config *config = snapd->config;
     struct snapshot_entry *entries = NULL;
@@ -82,7 +105,7 @@ struct outgoing *listing_answer(struct snapd *snapd, uint64_t id)
     struct err err;
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK)
         return exchange_answer(id, exchange_status_of_work(err.code), err.text);
-    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, snapd);
+    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, snapd, user);
     free(entries);
     return out;
 }

@@ -12,7 +12,7 @@
 /** A header as far as the entry has it. */
 void listing_fill_header(Mcomp__Snapshot__V1__Header *header, const struct snapshot_entry *entry, const char *grid);
 
-/** Read the directory (blocks) and answer. NULL: out of memory. */
-struct outgoing *listing_answer(struct snapd *snapd, uint64_t id);
+/** Read the directory (blocks) and answer, with the labels that `user` can name (empty: an administrator). NULL: out of memory. */
+struct outgoing *listing_answer(struct snapd *snapd, uint64_t id, const char *user);
 
 #endif

@@ -11,6 +11,7 @@
 #include "base/file_permissions.h"
 #include "base/log.h"
 #include "snapd/files/copying.h"
+#include "snapd/labels/store.h"
 
 /* The pauses between polls of a copy's progress double within these bounds, since most differentials are small. */
 #define FIRST_POLL_NS 20000000u
@@ -117,6 +118,7 @@ static void send_offer(struct files *files, uint64_t now_ns)
     copy.is_base = offer->is_of_base;
     if (!offer->is_of_base)
         snprintf(offer->base, sizeof offer->base, "%s", copy.differential ? copy.differential->base_name : "");
+    copy.labels_digest = label_store_digest(files->snapd->labels);
     copy.inode = offer->inode;
     copy.changed_ns = offer->changed_ns;
     Mcomp__Snapshot__V1__Request request = MCOMP__SNAPSHOT__V1__REQUEST__INIT;

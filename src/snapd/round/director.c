@@ -16,6 +16,7 @@
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
 #include "snapd/files/listing.h"
+#include "snapd/labels/labeler.h"
 #include "snapd/past/marker.h"
 #include "snapd/round/runner.h"
 #include "snapd/snapd.h"
@@ -117,6 +118,10 @@ static void answer_taken(struct task *task, struct runner *runner)
     response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT;
     response.take_snapshot = &taken;
     task->reply = exchange_result(task->id, &response);
+    if (task->label[0]) {
+        task->round = runner->header.round;
+        snprintf(task->file, sizeof task->file, "%s", runner->file);
+    }
 }
 
 /** Redirects the client to the leading node. If that is this node, the client must find its acting process again. */
@@ -148,6 +153,8 @@ static void visit_waiting(struct director *director, bool (*keep)(struct directo
     for (struct task *task; (task = task_list_take(&list));) {
         if (keep(director, task, arg))
             task_list_put(&director->waiting, task);
+        else if (task->file[0])
+            labeler_put(director->snapd->labeler, task);
         else
             snapd_return(director->snapd, task);
     }
@@ -199,8 +206,11 @@ static void take_request(struct director *director, struct task *task)
         snapd_return(director->snapd, task);
         return;
     }
-    task->started = director->runner.round.phase == ROUND_FREEZING; /* its cut is yet to come */
+    /* It joins a round whose cut is yet to come, unless that would take a periodic snapshot for one user's own. */
+    task->started = director->runner.round.phase == ROUND_FREEZING && (director->runner.is_requested || !task->user[0]);
     director->runner.is_requested |= task->started;
+    if (task->started && !task->user[0])
+        snprintf(director->runner.user, sizeof director->runner.user, SNAPSHOT_ANY_USER);
     task_list_put(&director->waiting, task);
 }
 
@@ -263,7 +273,7 @@ static void round_ended(void *arg, const struct err *why, bool again)
     if (!why) {
         board->last_bytes = runner->file_bytes;
         board->last_commit_ns = now_ns - runner->round.collected_ns;
-        log_done(director, schedule_on_done(&director->schedule, !runner->user[0], now_ns) == SCHEDULE_LOG_RECOVERY);
+        log_done(director, schedule_on_done(&director->schedule, !snapshot_is_user(runner->user), now_ns) == SCHEDULE_LOG_RECOVERY);
         director->schedule.owed |= runner->needs_full_round;
         measure_busy_time(director, now_ns);
         board->rounds_done++;
@@ -286,16 +296,16 @@ static void round_ended(void *arg, const struct err *why, bool again)
     visit_waiting(director, again ? keep_patient : keep_unless_served, why);
 }
 
-/** Who alone wants the next round; empty: the schedule does, too, or an administrator. */
+/** Returns the Header.taken_for of the next round. A user's snapshots do not replace periodic ones, so the two alternate while both are due. */
 static const char *find_user(const struct director *director)
 {
     const struct task *first = director->waiting.first;
-    if (!first || director->schedule.owed)
+    if (!first)
         return "";
     for (const struct task *task = first; task; task = task->next)
         if (!task->user[0])
-            return "";
-    return first->user;
+            return SNAPSHOT_ANY_USER;
+    return director->schedule.owed && snapshot_is_user(director->runner.user) ? "" : first->user;
 }
 
 static void start_round(struct director *director, uint64_t now_ns)
@@ -303,8 +313,8 @@ static void start_round(struct director *director, uint64_t now_ns)
     const char *user = find_user(director);
     schedule_on_started(&director->schedule);
     for (struct task *task = director->waiting.first; task; task = task->next)
-        task->started = true;
-    director->runner.is_requested = director->waiting.first != NULL;
+        task->started = user[0] != 0;
+    director->runner.is_requested = user[0] != 0;
     runner_start(&director->runner, user, now_ns);
     if (!runner_is_running(&director->runner))
         return;
@@ -427,7 +437,7 @@ static void due_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UN
     bool quick = holds_writers(director) || marker_is_busy(&director->marker);
     struct task *list = quick ? NULL : task_list_take(&director->lists);
     if (list) {
-        list->reply = listing_answer(director->snapd, list->id);
+        list->reply = listing_answer(director->snapd, list->id, list->user);
         snapd_return(director->snapd, list);
     }
     if (director->lists.first && !quick)

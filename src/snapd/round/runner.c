@@ -131,7 +131,7 @@ static void done(struct runner *runner)
     struct err err;
     report(runner, NULL, false);
     /* Whoever asked need not wait for it: a file system may take as long to free a file as to write it. */
-    if (files_apply_retention(runner->config, &err) != MCOMP_OK)
+    if (files_apply_retention(runner->snapd, &err) != MCOMP_OK)
         log_err(LOG_WARN, "round", "retain", "", &err);
 }
 

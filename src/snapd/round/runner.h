@@ -42,7 +42,7 @@ struct runner {
     uint64_t preserved[GRID_NODES_MAX]; /* pages, as each node said last */
     struct loss_list losses;        /* that the nodes tell of */
     uint64_t cut_utc_ns;
-    char user[SNAPSHOT_USER_BYTES]; /* who asked for the round that runs; empty: not only a user */
+    char user[SNAPSHOT_USER_BYTES]; /* Header.taken_for of the running or last round */
     uint64_t file_bytes;            /* so far */
     Mcomp__Snapshot__V1__Header header; /* of the last completed round; strings in it live as long as the process */
 };

@@ -202,17 +202,29 @@ MUST_CHECK enum mcomp_status snapshot_close_to_others(const char *directory, con
  *  Errors: those of opendir(3) and unlink(2), after all files were tried. */
 MUST_CHECK enum mcomp_status snapshot_sweep(const char *directory, const char *grid, uint32_t *removed, struct err *err);
 
+struct label_table;
+
 /** How many files stay; retention.h says which. */
 struct retention {
     uint32_t keep;          /* the newest; 0 counts as 1 */
     uint32_t hourly, daily; /* of so many hours and days the last one */
     uint64_t restored;      /* identity of one more file to keep, or 0 */
+    const struct label_table *labels; /* borrowed; NULL if there are none */
+    uint32_t unknown_round; /* requested files up to this round may have labels that `labels` lacks */
+    uint32_t hold_round;    /* requested files from this round on may be about to get a label; 0 if none are */
 };
 
 /** Remove the sound files of the grid that retention_choose() gives no reason to keep. Sound is as in snapshot_list. Errors: as of sweep. */
 MUST_CHECK enum mcomp_status snapshot_retain(const char *directory, const char *grid, const struct retention *retention, struct err *err);
 
 #define SNAPSHOT_USER_BYTES 65u
+#define SNAPSHOT_ANY_USER "*" /* Header.taken_for if an administrator asked, or a client of a grid without users */
+
+/** Returns true if a Header.taken_for names a particular user. */
+static inline bool snapshot_is_user(const char *taken_for)
+{
+    return taken_for[0] && strcmp(taken_for, SNAPSHOT_ANY_USER) != 0;
+}
 
 struct snapshot_entry {
     char name[SNAPSHOT_NAME_BYTES];
@@ -228,7 +240,7 @@ struct snapshot_entry {
     uint64_t segment_size, duration_ns, longest_pause_ns, pages_stored; /* zero unless sound, as is nodes */
     uint32_t nodes, initial_nodes;
     struct loss_list losses;
-    char user[SNAPSHOT_USER_BYTES]; /* who asked for it; empty: the schedule or an administrator */
+    char user[SNAPSHOT_USER_BYTES]; /* who asked for it, as in Header.taken_for; empty: the schedule */
 };
 
 /** Returns true if no damage is known in the file or its base. */

@@ -4,6 +4,8 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "storage/snapshot/labels.h"
+
 #define HOUR_NS 3600000000000ull
 #define DAY_NS (24 * HOUR_NS)
 
@@ -78,6 +80,14 @@ static void retain_bases(const struct snapshot_entry *entries, size_t count, uin
     }
 }
 
+static bool is_pinned(const struct retention *retention, const struct snapshot_entry *entry)
+{
+    bool is_held = retention->hold_round && entry->round >= retention->hold_round;
+    return snapshot_entry_has_identity(entry, retention->restored) ||
+           (entry->user[0] && (is_held || entry->round <= retention->unknown_round)) ||
+           (retention->labels && label_table_has_file(retention->labels, entry->name));
+}
+
 void retention_choose(const struct retention *retention, const struct snapshot_entry *entries, size_t count,
                       uint8_t *reasons)
 {
@@ -88,9 +98,9 @@ void retention_choose(const struct retention *retention, const struct snapshot_e
             reasons[i] = newer < keep ? RETENTION_NEWEST : 0;
         else
             reasons[i] = newer < keep || !entries[i].is_orphan ? RETENTION_DAMAGED : 0;
-        others += reasons[i] == RETENTION_NEWEST && !entries[i].user[0];
-        if (snapshot_entry_has_identity(&entries[i], retention->restored))
-            reasons[i] |= RETENTION_RESTORED;
+        others += reasons[i] == RETENTION_NEWEST && !snapshot_is_user(entries[i].user);
+        if (is_pinned(retention, &entries[i]))
+            reasons[i] |= RETENTION_PINNED;
     }
     retain_by_period(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
     retain_by_period(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);

@@ -14,7 +14,8 @@
 
 /** Reasons for keeping a snapshot file. A file with none is deleted. */
 enum retention_reason {
-    /* among the newest `keep`; counted per user, and jointly for the schedule and administrators */
+    /* Among the newest `keep`. A requested file competes only with those of the same user, and a periodic one with
+     * periodic ones and those of SNAPSHOT_ANY_USER. */
     RETENTION_NEWEST = 1,
     RETENTION_HOURLY = 2, /* the last full file of its UTC hour, for the latest `hourly` hours that have one */
     RETENTION_DAILY = 4,  /* the last full file of its UTC day, for the latest `daily` days that have one */
@@ -24,7 +25,7 @@ enum retention_reason {
     RETENTION_DAMAGED = 16,
     RETENTION_BASE = 32,     /* the base of a retained differential */
     RETENTION_FALLBACK = 64, /* one of the two newest full files, unless `keep` is 1 */
-    RETENTION_RESTORED = 128 /* the file retention.restored */
+    RETENTION_PINNED = 128   /* the file retention.restored, or one that has or may have a label */
 };
 
 /** Sets reasons[i] to the enum retention_reason flags for entries[i]. The entries must be sorted newest first. */

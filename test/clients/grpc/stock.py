@@ -242,6 +242,10 @@ class EveryMethod:
 
             return wait_until(attempt, what="a response from the snapshot processes")
 
+        label = f"label-{os.urandom(4).hex()}"
+        labeled = call(grid.TakeLabeledSnapshot, label=label).snapshot.name
+        self.assertEqual([one.name for one in call(grid.ListSnapshots).snapshots if label in one.labels], [labeled])
+        call(grid.DeleteLabel, label=label)
         name = call(grid.TakeSnapshot).snapshot.name
         self.assertIn(name, [snapshot.name for snapshot in call(grid.ListSnapshots).snapshots])
         with tempfile.NamedTemporaryFile() as file:

@@ -95,7 +95,8 @@ class Recorder:
         self.snapshots[str(path)] = json.loads(self.contents.read_text())
 
     def take_snapshot(self) -> None:
-        self.record_snapshot(json.loads(self.grid.mcomp("--json", "snapshot", "now"))["file"])
+        label = ["--label", "golden"] if self.has("0.9") else []
+        self.record_snapshot(json.loads(self.grid.mcomp("--json", "snapshot", "now", *label))["file"])
 
     def wait_for_differential(self) -> None:
         now_ns = time.time_ns()

@@ -135,6 +135,8 @@ class GoldenTests:
             with self.subTest(path):
                 grid.mcomp("snapshot", "restore", "--yes", self.top / name / path)
                 self.assert_contents(grid, contents)
+        if is_at_least(self.release, "0.9"):
+            grid.mcomp("snapshot", "verify", "golden")
 
     def test_segments_after_a_kill(self) -> None:
         self.start("plain/killed", memory=True, since="0.1")

@@ -12,6 +12,7 @@ from running_programs import RunningPrograms
 from lib import case, releases
 from lib.differentials import next_snapshot
 from lib.durable import DurableGrid
+from lib.grid import Grid
 from lib.waiting import PATIENCE
 
 PREVIOUS = releases.COMMITS[releases.LAST]
@@ -43,6 +44,27 @@ class MixedGrid(DurableGrid):
         self.old_machines ^= {machine}
         self.start_machines(machine)
         self.mcomp("copies", "--wait", PATIENCE)
+
+
+class Labels(unittest.TestCase):
+    def test_labels_fail_until_no_snapshot_process_would_delete_their_files(self) -> None:
+        with Grid(nodes=2, snapd=True, start=False) as grid:
+            grid.start()
+            for old in range(2):
+                for node in range(2):
+                    launcher = ["sh", "-c", 'shift; exec "$0" "$@"', releases.snapshot_process(PREVIOUS)]
+                    grid.snapds[node] = grid.launch_snapd(node, launcher=launcher if node == old else ())
+                    grid.snapds[node].wait_notice("READY=1")
+                grid.mcomp("snapshot", "now")
+                refusal = grid.mcomp("snapshot", "now", "--label", "best", check=False)
+                self.assertEqual(refusal.returncode, 1)
+                self.assertIn(b"labels need all snapshot processes to be upgraded", refusal.stderr)
+                self.assertIn(b"there is no label best", grid.mcomp("snapshot", "show", "best", check=False).stderr)
+                for node in range(2):
+                    grid.kill_snapd(node)
+            grid.start_snapd()
+            grid.mcomp("snapshot", "now", "--label", "best")
+            grid.mcomp("snapshot", "verify", "best")
 
 
 class RollingUpgrade(unittest.TestCase):

@@ -45,6 +45,8 @@ def requests(address, job_token, lock_token):
         ],
         "GetGrid": [{}],
         "TakeSnapshot": [{}],
+        "TakeLabeledSnapshot": [{"label": "best"}],
+        "DeleteLabel": [{"label": "best"}],
         "ListSnapshots": [{}],
         "FetchSnapshot": [{}],
         "Get": [key],

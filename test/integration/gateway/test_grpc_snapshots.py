@@ -48,12 +48,12 @@ class SeparateDisks(Grid):
         )
 
 
-def take(client):
+def take(client, label=None):
     """Takes a snapshot. Repeats the call if a round or a process misses its time limit on a slow machine."""
 
     def attempt():
         try:
-            return client.TakeSnapshot().snapshot
+            return (client.TakeLabeledSnapshot(label=label) if label else client.TakeSnapshot()).snapshot
         except grpc.RpcError as error:
             if not late(error.details()) and error.code() not in (Status.UNAVAILABLE, Status.UNKNOWN):
                 raise
@@ -423,6 +423,20 @@ class Errors(SnapshotCase):
             self.assert_snapshot_of(grid, fetch(backup), data)
             for method in (reader.TakeSnapshot, reader.ListSnapshots, reader.FetchSnapshot, operator.FetchSnapshot):
                 self.assert_refused(Status.PERMISSION_DENIED, "snapshots = true", method)
+
+            labeled = take(backup, "best")
+            take(operator, "best")
+            self.assertEqual(
+                [one.name for one in list_page(backup).snapshots if one.labels == ["best"]], [labeled.name]
+            )
+            self.assertEqual([*backup.FetchSnapshot(name="best")][0].snapshot.name, labeled.name)
+            self.assert_refused(Status.INVALID_ARGUMENT, "offset", lambda: backup.FetchSnapshot(name="best", offset=1))
+            self.assert_refused(
+                Status.PERMISSION_DENIED, "snapshots = true", lambda: operator.FetchSnapshot(name="best")
+            )
+            self.assert_refused(Status.INVALID_ARGUMENT, "not a valid label", lambda: backup.TakeLabeledSnapshot())
+            backup.DeleteLabel(label="best")
+            self.assert_refused(Status.NOT_FOUND, "no label", lambda: backup.DeleteLabel(label="best"))
             grid.kill_snapd(0)
             self.assert_refused(Status.PERMISSION_DENIED, "fetch snapshots", operator.FetchSnapshot, name=snapshot.name)
 

@@ -49,7 +49,7 @@ def snapshot_of(test, grid, node=0):
     file = File(os.path.join(directory(grid), answer["take_snapshot"]["file"]))
     header = dict(file.header)
     del header["padding"]
-    test.assertEqual({**answer["take_snapshot"]["header"], "format_version": 1, "padding": b""}, {**header, "padding": b""})
+    test.assertEqual({**answer["take_snapshot"]["header"], "format_version": 1, "taken_for": "*", "padding": b""}, {**header, "padding": b""})
     return file
 
 

@@ -411,6 +411,12 @@ class Page(unittest.TestCase):
         )
         self.assertEqual(page.errors, [])
 
+    def test_snapshots_are_listed_with_their_labels(self):
+        self.grid.mcomp("snapshot", "now", "--label", "best")
+        page = self.open()
+        page.wait("[...document.querySelectorAll('td')].some((cell) => cell.textContent === 'best')", "the label")
+        self.assertEqual(page.errors, [])
+
     def test_a_snapshot_is_taken_downloaded_and_restored_through_a_proxy(self):
         self.grid.mcomp("write", "0x1000", "--text", "before")
         page, folder = (

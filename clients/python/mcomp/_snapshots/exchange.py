@@ -33,7 +33,7 @@ RESPONSE_BYTES_MAX = 8 << 20
 PROBE_TIMEOUT_S = 1.0  # timeout for asking one of a replicated node's two daemons whether it is the active one
 FAILOVER_TIMEOUT_S = 4.0  # how long to wait for a failover to complete
 PAUSE_S = 0.05  # pause between polls during a failover, or while a daemon is busy
-FILE_REQUESTS = ("list", "pull_file")  # requests that either daemon can serve
+FILE_REQUESTS = ("list", "pull_file", "resolve_label", "delete_label")  # requests that either daemon can serve
 Request, Response = wire.MESSAGES["mcomp.snapshot.v1.Request"], wire.MESSAGES["mcomp.snapshot.v1.Response"]
 
 

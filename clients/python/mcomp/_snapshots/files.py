@@ -8,6 +8,7 @@ import dataclasses
 import datetime
 import math
 import os
+import re
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
 
@@ -25,6 +26,7 @@ LEADER_CHECK_S = 1.0  # interval between checks that the leader is still alive
 STRAGGLER_TIMEOUT_S = 2.0  # how long to wait for slow nodes once another has responded
 REDIRECTS_MAX = 8  # maximum number of redirects to a new leader
 REBUILD_POLL_S = 0.05  # poll interval while a node rebuilds a past state
+LABEL = re.compile(r"([\w.-]+:)?[A-Za-z][\w-]*")  # tells labels from file names; the nodes check the details
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
 
 
@@ -37,9 +39,10 @@ class SnapshotFile:
     nodes: tuple[int, ...]  #: the nodes on whose home machines the file is
     header: SnapshotHeader | None  #: None if the file is damaged
     problem: str = ""  #: describes the damage
+    labels: tuple[str, ...] = ()  #: your labels for it. An administrator also sees those of users, as ``USER:LABEL``
 
 
-#: Identifies a snapshot to fetch: a listed file, its name, or a point in time that the journals cover
+#: Identifies a snapshot to fetch: a listed file, its name or label, or a point in time that the journals cover
 SnapshotRef = Union[SnapshotFile, datetime.datetime, str]
 
 
@@ -91,10 +94,10 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
     raise first
 
 
-async def _request_snapshot(conn: DaemonConnection, seconds: float | None) -> Any:
+async def _request_snapshot(conn: DaemonConnection, label: str | None, seconds: float | None) -> Any:
     """Returns the response to TakeSnapshot. While waiting, checks on a second connection that the leader is alive."""
     async with DaemonConnection(conn.options, conn.node) as check_conn:
-        await conn.send("take_snapshot", seconds)
+        await (conn.send("take_snapshot", seconds) if label is None else conn.send("take_labeled", seconds, name=label))
         while True:
             try:
                 return await conn.receive(LEADER_CHECK_S)
@@ -102,7 +105,7 @@ async def _request_snapshot(conn: DaemonConnection, seconds: float | None) -> An
                 await check_conn.call("round_query", "round_status", seconds)
 
 
-async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
+async def take_snapshot(options: Options, timeout: float, label: str | None = None) -> SnapshotFile:
     """Has the leader take a snapshot, following redirects and failovers."""
     seconds, node = asyncio_timeout(timeout), None
     for redirects in range(REDIRECTS_MAX + 1):
@@ -112,7 +115,7 @@ async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
         may_fail_over = may_retry and bool(options.config._listed[node].second_snapshot_address)
         async with DaemonConnection(options, node) as leader_conn:
             try:
-                response = await _request_snapshot(leader_conn, seconds)
+                response = await _request_snapshot(leader_conn, label, seconds)
             except Unavailable:
                 if not may_fail_over:
                     raise
@@ -126,8 +129,34 @@ async def take_snapshot(options: Options, timeout: float) -> SnapshotFile:
             taken = leader_conn.unwrap_result(response, "take_snapshot")
             files = await leader_conn.call("list", "list", seconds)
             size = next((file.bytes for file in files.file if file.name == taken.file), 0)
-            return SnapshotFile(taken.file, size, (node,), parse_header(taken.header))
+            return SnapshotFile(taken.file, size, (node,), parse_header(taken.header), labels=(label,) if label else ())
     raise Unavailable("the snapshot processes do not agree about who leads: try again")
+
+
+async def request_label(options: Options, kind: str, label: str, timeout: float) -> str:
+    """Sends "resolve_label" or "delete_label" to the first node that can handle it. Returns the name of the file."""
+    errors: list[Error] = []
+    for node in range(options.config.total_nodes):
+        async with DaemonConnection(options, node) as conn:
+            try:
+                return str((await conn.call(kind, "label", asyncio_timeout(timeout), name=label)).file)
+            except Error as error:
+                if error.status not in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.UNIMPLEMENTED):
+                    raise
+                errors.append(error)
+    raise errors[0]
+
+
+async def resolve_file(options: Options, file: SnapshotRef, timeout: float) -> SnapshotRef:
+    """Replaces a label with the name of its file."""
+    if isinstance(file, str) and LABEL.fullmatch(file):
+        return await request_label(options, "resolve_label", file, timeout)
+    return file
+
+
+def is_local(snapshot: SnapshotRef) -> bool:
+    """Returns true for the path of a local file. A file takes precedence over a label."""
+    return isinstance(snapshot, str) and (not LABEL.fullmatch(snapshot) or os.path.isfile(snapshot))
 
 
 def resolve_paths(file: SnapshotRef, path: str | os.PathLike[str], grid: str) -> tuple[str, str]:
@@ -259,9 +288,11 @@ async def _fetch_past(options: Options, name: str, path: str, seconds: float | N
         writer.discard()
 
 
-async def fetch_snapshot(options: Options, name: str, path: str, timeout: float) -> None:
-    """Fetches a snapshot file, or the state at a past time if `name` starts with "@"."""
+async def fetch_snapshot(options: Options, file: SnapshotRef, path: str | os.PathLike[str], timeout: float) -> str:
+    """Fetches a snapshot file, or the state at a past time. Returns the path of the copy."""
+    name, path = resolve_paths(await resolve_file(options, file, timeout), path, options.config.grid)
     await (_fetch_past if name.startswith("@") else _fetch_file)(options, name, path, asyncio_timeout(timeout))
+    return path
 
 
 async def _query_all(options: Options, query: Callable[[int], Coroutine[Any, Any, T]]) -> dict[int, T | Error]:
@@ -326,8 +357,9 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
                 parse_header(file.header) if is_valid else None,
                 tuple(sorted({holders[node], *(known.nodes if known else ())})),
             )
+            labels = tuple(sorted({*file.label, *(known.labels if known else ())}))
             files[file.name, is_valid] = SnapshotFile(
-                file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged"
+                file.name, file.bytes, nodes, header, "" if is_valid else file.problem or "damaged", labels
             )
     if len(found.silent) == options.config.total_nodes:
         raise found.silent[0]

@@ -13,7 +13,7 @@ from ..errors import DataLoss, Error, InvalidArgument, ProtocolError
 from ..snapshot import SnapshotHeader, checksums
 from .contents import WINDOW_BYTES, DamagedChunk, expand_chunk
 from .exchange import DaemonConnection
-from .files import SnapshotRef, asyncio_timeout, find_copies, parse_header, resolve_paths
+from .files import SnapshotRef, asyncio_timeout, find_copies, parse_header, resolve_file, resolve_paths
 
 RANGES_MAX = 32  # of one PullFile request
 #: For each window's address, the buffers to fill from it, each with its offset in the window. Ordered by address.
@@ -48,7 +48,7 @@ class RemoteSnapshot:
                 "a point in time has no file that could be read in parts: "
                 "call fetch_snapshot(), and open the result with mcomp.Snapshot"
             )
-        name, _ = resolve_paths(file, "", grid.config.grid)
+        name, _ = resolve_paths(await resolve_file(grid._options, file, timeout), "", grid.config.grid)
         nodes, header = await find_copies(grid._options, name, asyncio_timeout(timeout))
         return cls(grid, name, parse_header(header), nodes, timeout)
 

@@ -74,7 +74,7 @@ export const fetchBinary = async (path, values) => new Uint8Array(await (await r
  *             is_read_only?: boolean}} Region */
 /** A snapshot, or a point in time that the journals cover (`round` is then 0). `bytes` is the size of the snapshot
  *  file.
- *  @typedef {{file: string, round: number, ms: number, bytes?: number}} Moment */
+ *  @typedef {{file: string, round: number, ms: number, bytes?: number, labels?: string[]}} Moment */
 
 /** The page's current knowledge of the grid, and the selected moments. */
 export const grid = {

@@ -250,9 +250,10 @@ export function fillSnapshots(table, caption, remark) {
         !is_known ? "unknown" : all.length ? `${all.length}, the newest first` : problem ? "none found" : "none yet",
     );
     setText(remark, problem);
+    const has_labels = all.some((moment) => moment.labels);
     fillTable(
         table,
-        all.length ? ["Taken", ">Size", "", ""] : [],
+        all.length ? ["Taken", ...(has_labels ? ["Labels"] : []), ">Size", "", ""] : [],
         all.map((moment) => ({
             key: moment.file,
             cells: [
@@ -262,6 +263,7 @@ export function fillSnapshots(table, caption, remark) {
                         goToMoment(moment);
                     },
                 },
+                ...(has_labels ? [moment.labels?.join(", ") ?? ""] : []),
                 bytes(moment.bytes ?? 0),
                 {
                     text: "Download",

@@ -340,6 +340,7 @@ export async function loadSnapshots() {
                 file: one.file,
                 round: one.round,
                 bytes: one.bytes,
+                labels: one.labels,
                 ms: Number(one.header.cut_utc_ns_str) / 1e6,
             })),
         });

@@ -79,8 +79,7 @@ static enum mcomp_status start_file(struct fetch *fetch, struct err *err)
     enum mcomp_status status = download_open(download, err);
     if (status != MCOMP_OK)
         return status;
-    if (!download->name[0])
-        status = download_find_newest(download, err);
+    status = download->name[0] ? download_resolve_label(download, err) : download_find_newest(download, err);
     if (status == MCOMP_OK)
         status = download_find_copies(download, err);
     if (status != MCOMP_OK) {
@@ -245,34 +244,24 @@ static void free_fetch(void *arg)
     free(fetch->buffer);
 }
 
-/** Copies the requested name, which may be empty. Returns false if it cannot be that of a snapshot of the grid. */
-static bool copy_name(char name[SNAPSHOT_NAME_BYTES], ProtobufCBinaryData field, const char *grid)
-{
-    name[0] = 0;
-    if (field.len == 0)
-        return true;
-    if (field.len >= SNAPSHOT_NAME_BYTES || memchr(field.data, 0, field.len))
-        return false;
-    memcpy(name, field.data, field.len);
-    name[field.len] = 0;
-    return snapshot_is_name(name, grid);
-}
-
 void handle_fetch_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
 {
     static const struct snapshot_method method = {
         .name = "FetchSnapshot", .calls_per_user = FETCHES_PER_USER, .stop = advance, .cleanup = free_fetch};
     const Mcomp__Api__V1__FetchSnapshotRequest *request = (const void *)message;
     char name[SNAPSHOT_NAME_BYTES];
-    if (!copy_name(name, request->name, rpc_config(rpc)->grid)) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
-                 "name is not that of a snapshot of the grid %s: pass one from ListSnapshots, or none for the newest",
-                 rpc_config(rpc)->grid);
+    if (!snapshot_copy_name(name, request->name) ||
+        (name[0] && !snapshot_is_name(name, rpc_config(rpc)->grid) && !label_is_key(name))) {
+        rpc_fail(
+            rpc, MCOMP_INVALID_ARGUMENT,
+            "name is not that of a snapshot of the grid %s: pass a name or label from ListSnapshots, or none for the newest",
+            rpc_config(rpc)->grid);
         return;
     }
-    if (request->offset && !name[0]) {
-        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT,
-                 "offset requires name, because the newest snapshot can change: pass the name from the first response");
+    if (request->offset && (!name[0] || label_is_key(name))) {
+        rpc_fail(
+            rpc, MCOMP_INVALID_ARGUMENT,
+            "offset requires name, because a label or the newest snapshot can change: pass the name from the first response");
         return;
     }
     struct fetch *fetch = snapshot_call_create(rpc, &method, sizeof *fetch);

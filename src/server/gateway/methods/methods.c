@@ -21,6 +21,8 @@ static const struct method methods[] = {
     GRID(GetGrid, get_grid, METHOD_READ_ONLY),
 
     GRID(TakeSnapshot, take_snapshot, METHOD_NO_DEFAULT_DEADLINE),
+    GRID(TakeLabeledSnapshot, take_labeled_snapshot, METHOD_NO_DEFAULT_DEADLINE),
+    GRID(DeleteLabel, delete_label, 0),
     GRID(ListSnapshots, list_snapshots, METHOD_READ_ONLY),
     GRID(FetchSnapshot, fetch_snapshot, METHOD_NO_DEFAULT_DEADLINE | METHOD_READ_ONLY),
 

@@ -73,7 +73,8 @@ static void free_call(void *arg)
     while (*link != call)
         link = &(*link)->next;
     *link = call->next;
-    call->method->cleanup(call);
+    if (call->method->cleanup)
+        call->method->cleanup(call);
     ev_timer_stop(rpc_loop(call->rpc), &call->deadline);
     if (call->proxy.cancel_fd >= 0)
         close(call->proxy.cancel_fd);
@@ -153,6 +154,18 @@ void snapshot_call_prefer_refusal(const struct snapshot_call *call, const struct
     for (uint32_t i = call->config.nodes; i-- > 0;)
         if (nodes[i].err.code == MCOMP_PERMISSION_DENIED)
             *err = nodes[i].err;
+}
+
+bool snapshot_copy_name(char name[SNAPSHOT_NAME_BYTES], ProtobufCBinaryData field)
+{
+    name[0] = 0;
+    if (field.len == 0)
+        return true;
+    if (field.len >= SNAPSHOT_NAME_BYTES || memchr(field.data, 0, field.len))
+        return false;
+    memcpy(name, field.data, field.len);
+    name[field.len] = 0;
+    return true;
 }
 
 Mcomp__Api__V1__Snapshot snapshot_to_message(const char *name, const Mcomp__Snapshot__V1__Header *header,

@@ -7,6 +7,7 @@
 #include "api.pb-c.h"
 #include "server/gateway/rpc.h"
 #include "snapclient/ask_all_nodes.h"
+#include "storage/snapshot/labels.h"
 
 /* a snapshot process that does not respond for this long counts as unavailable */
 #define SNAPSHOT_CALL_TIMEOUT_NS UINT64_C(10000000000)
@@ -18,7 +19,7 @@ struct snapshot_method {
     unsigned calls_per_user;
     /* called once if the call must finish early, after its waits have been cancelled; may be NULL */
     void (*stop)(void *state);
-    void (*cleanup)(void *state);
+    void (*cleanup)(void *state); /* may be NULL */
 };
 
 /** The first member of a method's state. */
@@ -42,6 +43,9 @@ void snapshot_call_fail(struct snapshot_call *call, const struct err *err);
 /** Replaces *err if any node has refused the caller, so that a missing right is not reported as a
  *  missing snapshot. Any thread. */
 void snapshot_call_prefer_refusal(const struct snapshot_call *call, const struct node_query *nodes, struct err *err);
+
+/** Copies a name or label from a request. Returns false if it is too long, or contains a NUL. */
+bool snapshot_copy_name(char name[SNAPSHOT_NAME_BYTES], ProtobufCBinaryData field);
 
 /** Returns the API's description of a file. It borrows `name`. `header` may be NULL. Any thread. */
 Mcomp__Api__V1__Snapshot snapshot_to_message(const char *name, const Mcomp__Snapshot__V1__Header *header,

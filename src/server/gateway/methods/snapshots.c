@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** TakeSnapshot and ListSnapshots. */
+/** TakeSnapshot, TakeLabeledSnapshot, DeleteLabel and ListSnapshots. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,6 +7,7 @@
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/methods/snapshot_call.h"
 #include "server/gateway/token.h"
+#include "snapclient/label.h"
 #include "snapclient/listing.h"
 #include "snapclient/take.h"
 #include "storage/snapshot/file.h"
@@ -24,6 +25,7 @@
 struct take_call {
     struct snapshot_call call;
     struct take take;
+    char label[SNAPSHOT_NAME_BYTES];
     ev_io readable;
     ev_timer check; /* active exactly while the call waits on the loop */
     uint64_t file_bytes;
@@ -48,7 +50,8 @@ static void run_steps(void *arg)
 
 static void fail_take(struct take_call *state)
 {
-    if (state->take.unanswered)
+    /* A label may have reached some nodes before one became unavailable. */
+    if (state->take.unanswered || (state->take.label && state->take.result && state->err.code == MCOMP_UNAVAILABLE))
         rpc_mark_applied(state->call.rpc);
     else
         rpc_mark_not_applied(state->call.rpc);
@@ -63,8 +66,9 @@ static void on_steps_done(void *arg)
         const Mcomp__Snapshot__V1__TakeSnapshotResult *result = state->take.result->take_snapshot;
         Mcomp__Api__V1__Snapshot snapshot = snapshot_to_message(result->file, result->header, state->file_bytes);
         Mcomp__Api__V1__TakeSnapshotResponse response = MCOMP__API__V1__TAKE_SNAPSHOT_RESPONSE__INIT;
-        response.snapshot = &snapshot;
-        rpc_respond(rpc, &response.base);
+        Mcomp__Api__V1__TakeLabeledSnapshotResponse labeled = MCOMP__API__V1__TAKE_LABELED_SNAPSHOT_RESPONSE__INIT;
+        response.snapshot = labeled.snapshot = &snapshot;
+        rpc_respond(rpc, state->take.label ? &labeled.base : &response.base);
     } else if (state->status != MCOMP_OK || state->call.is_stopped) {
         fail_take(state);
     } else {
@@ -112,7 +116,8 @@ static void free_take(void *arg)
     take_close(&state->take);
 }
 
-void handle_take_snapshot(struct rpc *rpc, const ProtobufCMessage *request UNUSED)
+/** `label` may be NULL. */
+static void start_take(struct rpc *rpc, const char *label)
 {
     static const struct snapshot_method method = {
         .name = "TakeSnapshot", .calls_per_user = TAKES_PER_USER, .stop = stop_take, .cleanup = free_take};
@@ -121,10 +126,91 @@ void handle_take_snapshot(struct rpc *rpc, const ProtobufCMessage *request UNUSE
         return;
     state->take = (struct take){
         .config = &state->call.config, .proxy = &state->call.proxy, .timeout_ns = SNAPSHOT_CALL_TIMEOUT_NS};
+    if (label) {
+        snprintf(state->label, sizeof state->label, "%s", label);
+        state->take.label = state->label;
+    }
     ev_init(&state->readable, on_readable);
     ev_init(&state->check, on_check_due);
     state->readable.data = state->check.data = state;
     rpc_run_blocking(rpc, run_steps, on_steps_done, state);
+}
+
+void handle_take_snapshot(struct rpc *rpc, const ProtobufCMessage *request UNUSED)
+{
+    start_take(rpc, NULL);
+}
+
+/** Copies the label of a request. Returns false, having failed the call, if it is not valid. */
+static bool parse_label(struct rpc *rpc, char label[SNAPSHOT_NAME_BYTES], ProtobufCBinaryData field)
+{
+    char key[LABEL_KEY_BYTES];
+    struct err err;
+    if (!snapshot_copy_name(label, field))
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "label must have at most %u letters, digits, _ and -", LABEL_BYTES_MAX);
+    else if (label_make_key(key, "", label, &err) != MCOMP_OK)
+        rpc_fail(rpc, err.code, "%s", err.text);
+    else
+        return true;
+    return false;
+}
+
+void handle_take_labeled_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
+{
+    const Mcomp__Api__V1__TakeLabeledSnapshotRequest *request = (const void *)message;
+    char label[SNAPSHOT_NAME_BYTES];
+    if (parse_label(rpc, label, request->label))
+        start_take(rpc, label);
+}
+
+/* ---- DeleteLabel ---- */
+
+struct delete_call {
+    struct snapshot_call call;
+    char label[SNAPSHOT_NAME_BYTES];
+    enum mcomp_status status;
+    struct err err;
+};
+
+/** Runs on a worker thread. */
+static void delete_label(void *arg)
+{
+    struct delete_call *state = arg;
+    char file[SNAPSHOT_NAME_BYTES];
+    const struct label_request request = {.config = &state->call.config,
+                                          .proxy = &state->call.proxy,
+                                          .timeout_ns = SNAPSHOT_CALL_TIMEOUT_NS,
+                                          .label = state->label,
+                                          .deletes = true};
+    state->status = label_request_run(&request, file, &state->err);
+}
+
+static void on_label_deleted(void *arg)
+{
+    struct delete_call *state = arg;
+    Mcomp__Api__V1__DeleteLabelResponse response = MCOMP__API__V1__DELETE_LABEL_RESPONSE__INIT;
+    if (state->status == MCOMP_OK) {
+        rpc_respond(state->call.rpc, &response.base);
+        return;
+    }
+    if (state->status == MCOMP_NOT_FOUND || state->status == MCOMP_PERMISSION_DENIED)
+        rpc_mark_not_applied(state->call.rpc);
+    else
+        rpc_mark_applied(state->call.rpc);
+    snapshot_call_fail(&state->call, &state->err);
+}
+
+void handle_delete_label(struct rpc *rpc, const ProtobufCMessage *message)
+{
+    static const struct snapshot_method method = {.name = "DeleteLabel"};
+    const Mcomp__Api__V1__DeleteLabelRequest *request = (const void *)message;
+    char label[SNAPSHOT_NAME_BYTES];
+    struct delete_call *state =
+        parse_label(rpc, label, request->label) ? snapshot_call_create(rpc, &method, sizeof *state) : NULL;
+    if (!state)
+        return;
+    memcpy(state->label, label, strlen(label) + 1);
+    rpc_run_blocking(rpc, delete_label, on_label_deleted, state);
 }
 
 /* ---- ListSnapshots ---- */
@@ -187,6 +273,17 @@ static bool is_listed(const struct list_call *state, size_t i)
            snapshot_is_name(file->name, state->call.config.grid);
 }
 
+/** Returns false if there is no memory. The message borrows the texts. */
+static bool add_labels(struct rpc *rpc, Mcomp__Api__V1__Snapshot *snapshot, const ListedFile *file)
+{
+    if (file->n_label > 0 && !(snapshot->labels = rpc_alloc(rpc, file->n_label * sizeof *snapshot->labels)))
+        return false;
+    for (size_t i = 0; i < file->n_label; i++)
+        snapshot->labels[snapshot->n_labels++] =
+            (ProtobufCBinaryData){strlen(file->label[i]), (uint8_t *)file->label[i]};
+    return true;
+}
+
 static void respond_with_page(void *arg)
 {
     struct list_call *state = arg;
@@ -215,6 +312,10 @@ static void respond_with_page(void *arg)
         }
         *page = snapshot_to_message(file->name, file->header, file->bytes);
         page->abandoned = file->abandoned;
+        if (!add_labels(rpc, page, file)) {
+            rpc_fail_no_memory(rpc);
+            return;
+        }
         response.snapshots[response.n_snapshots++] = page++;
         snprintf(last.name, sizeof last.name, "%s", file->name);
     }

@@ -53,6 +53,8 @@ async fn call(
         Write => write,
         GetGrid => get_grid,
         TakeSnapshot => take_snapshot,
+        TakeLabeledSnapshot => take_labeled_snapshot,
+        DeleteLabel => delete_label,
         ListSnapshots => list_snapshots,
         Get => get,
         Put => put,

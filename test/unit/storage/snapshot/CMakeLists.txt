@@ -5,6 +5,7 @@ target_link_libraries(snapshot_fixture PUBLIC mcomp_snapshot PRIVATE mcomp_flags
 target_include_directories(snapshot_fixture PRIVATE ${PROJECT_SOURCE_DIR}/test INTERFACE ${CMAKE_CURRENT_SOURCE_DIR})
 
 mcomp_unit_test(snapshot_ranges test_ranges.c LINK mcomp_snapshot)
+mcomp_unit_test(snapshot_labels test_labels.c LINK mcomp_snapshot)
 mcomp_unit_test(snapshot_copies test_copies.c LINK mcomp_snapshot)
 mcomp_unit_test(snapshot_retention test_retention.c LINK snapshot_fixture mcomp_snapshot)
 mcomp_unit_test(snapshot_chunk test_chunk.c LINK snapshot_fixture mcomp_snapshot)
