@@ -25,8 +25,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// FetchSnapshot downloads a file listed by Snapshots. The file appears at path only when it is complete. If a node fails, the download resumes from the next
-// node that has the file.
+// FetchSnapshot downloads a snapshot, given by its name or label. The file appears at path only when it is complete. If a node fails, the download resumes
+// from the next node that has the file.
 func (g *Grid) FetchSnapshot(ctx context.Context, name, path string) error {
 	return g.observed(ctx, "fetch_snapshot", -1, func(ctx context.Context) error {
 		if fail := g.fetch(ctx, name, path); fail != nil {
@@ -53,6 +53,12 @@ func newPullRequest(name string, address uint64, header bool) *snapRequest {
 }
 
 func (g *Grid) fetch(ctx context.Context, name, path string) *Error {
+	if labelPattern.MatchString(name) {
+		var fail *Error
+		if name, fail = g.requestLabel(ctx, newResolveRequest(name)); fail != nil {
+			return fail
+		}
+	}
 	responses, _, fails := g.callAllSnapd(ctx, func() *snapRequest { return newPullRequest(name, 0, true) },
 		func(r *snapResponse) bool { return r.GetPull().GetHeader() != nil })
 	var holders []int

@@ -29,26 +29,31 @@ type SnapshotFile struct {
 	Bytes   uint64 // file size, or 0 if unknown
 	Nodes   []int  // nodes on whose home machines the file is
 	Header  *SnapshotHeader
-	Problem string // why the file is unusable; if set, Header is nil
+	Problem string   // why the file is unusable; if set, Header is nil
+	Labels  []string // the caller's labels for it; an administrator also sees those of users, as USER:LABEL
 }
 
 // TakeSnapshot takes a snapshot of the current state, and waits until the file is on disk on the node named in the result. It requires running snapshot
 // processes. If ctx is done first, the request is withdrawn.
-func (g *Grid) TakeSnapshot(ctx context.Context) (file *SnapshotFile, err error) {
+func (g *Grid) TakeSnapshot(ctx context.Context) (*SnapshotFile, error) {
+	return g.observeTake(ctx, &snapRequest{Op: &snapRequest_TakeSnapshot{TakeSnapshot: &snapTakeSnapshot{}}})
+}
+
+func (g *Grid) observeTake(ctx context.Context, request *snapRequest) (file *SnapshotFile, err error) {
 	err = g.observed(ctx, "take_snapshot", -1, func(ctx context.Context) (err error) {
-		file, err = g.takeSnapshot(ctx)
+		file, err = g.takeSnapshot(ctx, request)
 		return err
 	})
 	return file, err
 }
 
-func (g *Grid) takeSnapshot(ctx context.Context) (*SnapshotFile, error) {
+func (g *Grid) takeSnapshot(ctx context.Context, request *snapRequest) (*SnapshotFile, error) {
 	g.tryRefreshNodes(ctx)
 	leader, fail := g.findLeader(ctx)
 	for moves := 0; fail == nil; moves++ {
 		var file *SnapshotFile
 		next := 0
-		if file, next, fail = g.requestSnapshot(ctx, leader); file != nil {
+		if file, next, fail = g.requestSnapshot(ctx, leader, request); file != nil {
 			return file, nil
 		}
 		if fail == nil && moves == redirectsMax {
@@ -60,7 +65,7 @@ func (g *Grid) takeSnapshot(ctx context.Context) (*SnapshotFile, error) {
 }
 
 // requestSnapshot asks the leader to take a snapshot. If it returns neither a file nor an error, next is the new leader.
-func (g *Grid) requestSnapshot(ctx context.Context, leader int) (file *SnapshotFile, next int, fail *Error) {
+func (g *Grid) requestSnapshot(ctx context.Context, leader int, request *snapRequest) (file *SnapshotFile, next int, fail *Error) {
 	order, fail := g.openSnapd(ctx, leader, failoverTimeout)
 	if fail != nil {
 		return nil, 0, fail
@@ -73,7 +78,7 @@ func (g *Grid) requestSnapshot(ctx context.Context, leader int) (file *SnapshotF
 		silent <- g.monitorSnapd(waiting, leader)
 		stop()
 	}()
-	response, fail := order.call(waiting, &snapRequest{Op: &snapRequest_TakeSnapshot{TakeSnapshot: &snapTakeSnapshot{}}})
+	response, fail := order.call(waiting, request)
 	stop()
 	if reason := <-silent; reason != nil {
 		fail = reason
@@ -202,6 +207,9 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 					files[at].Problem = "damaged"
 				}
 			}
+			if len(file.Label) > len(files[at].Labels) {
+				files[at].Labels = file.Label
+			}
 			holder := findHostNode(hosts, number)
 			if i := sort.SearchInts(files[at].Nodes, holder); i == len(files[at].Nodes) || files[at].Nodes[i] != holder {
 				files[at].Nodes = append(files[at].Nodes, holder)
@@ -299,7 +307,7 @@ func (g *Grid) callSnapd(ctx context.Context, number int, request *snapRequest, 
 // callSnapdAt is like callSnapd, and fills in hosts once it has connected.
 func (g *Grid) callSnapdAt(ctx context.Context, number int, request *snapRequest, accept func(*snapResponse) bool, hosts *snapdHosts) (*snapResponse, *Error) {
 	timeout := failoverTimeout
-	if request.GetList() != nil || request.GetPullFile() != nil {
+	if request.GetList() != nil || request.GetPullFile() != nil || request.GetResolveLabel() != nil || request.GetDeleteLabel() != nil {
 		timeout = 0 // either process of a node can handle these requests
 	}
 	x, fail := g.openSnapd(ctx, number, timeout)

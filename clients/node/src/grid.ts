@@ -46,7 +46,7 @@ import {checkFit, hasSameShape, Restore, type Restored} from "./snapshots/restor
 import {type CommitOptions, Run} from "./txn/run.js";
 import {type Certificates, Identity} from "./conn/tls.js";
 import {SnapshotFile} from "./snapshots/snapshot.js";
-import {type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snapshots.js";
+import {checkLabel, namesLabel, type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snapshots.js";
 import {checkRange, checkWord, findOverlap, type Integer, nodeOf, splitRange, toBigInt, toLength, toWord, WORD_BYTES} from "./base/split.js";
 import {checkSpelling} from "./base/strict_names.js";
 import {readStream, writeStream} from "./data/streams.js";
@@ -622,11 +622,27 @@ export class Grid extends EventEmitter {
 
     /** Have a snapshot of the current state taken, and wait until the file is on disk, in the folder of the node that is told.
      *
-     *  Here and in the next three, timeoutMs is how long a node may be silent, not how long the work takes, and each node needs a `snapshot_address` in
+     *  A `label` names the file wherever a snapshot is expected, and keeps it until you give the label again or delete it. The call then also waits for the
+     *  file's copies on other nodes.
+     *
+     *  Here and in the next five, timeoutMs is how long a node may be silent, not how long the work takes, and each node needs a `snapshot_address` in
      *  mcomp.cfg. When a signal ends this, the snapshot may be taken all the same. */
-    async takeSnapshot(options: CallOptions = {}): Promise<SnapshotInfo> {
-        checkOptions("takeSnapshot", options);
-        return (await this.snapshotsWith(options)).take();
+    async takeSnapshot(options: CallOptions & {label?: string} = {}): Promise<SnapshotInfo> {
+        checkOptions("takeSnapshot", options, OPTIONS.snapshot);
+        const {label, ...call} = options;
+        return (await this.snapshotsWith(call)).take(label === undefined ? undefined : checkLabel(label));
+    }
+
+    /** The name of the snapshot that has this label. Errors: NOT_FOUND. */
+    async resolveLabel(label: string, options: CallOptions = {}): Promise<string> {
+        checkOptions("resolveLabel", options);
+        return (await this.snapshotsWith(options)).requestLabel("resolveLabel", checkLabel(label));
+    }
+
+    /** Delete a label. Its file then counts like any other requested snapshot. Errors: NOT_FOUND. */
+    async deleteLabel(label: string, options: CallOptions = {}): Promise<void> {
+        checkOptions("deleteLabel", options);
+        await (await this.snapshotsWith(options)).requestLabel("deleteLabel", checkLabel(label));
     }
 
     /** The snapshot files that the nodes have. */
@@ -635,15 +651,15 @@ export class Grid extends EventEmitter {
         return (await this.snapshotsWith(options)).list();
     }
 
-    /** Copy a file that {@link snapshots} lists, by itself or by its name, from a node to this path, or into this folder. Returns the path. If
-     *  the grid has a journal, a Date names the data of that moment. Errors: NOT_FOUND. */
+    /** Copy a file that {@link snapshots} lists, by itself or by its name or label, from a node to this path, or into this folder. Returns the path.
+     *  If the grid has a journal, a Date names the data of that moment. Errors: NOT_FOUND. */
     async fetchSnapshot(file: SnapshotInfo | Date | string, path = ".", options: CallOptions = {}): Promise<string> {
         checkOptions("fetchSnapshot", options);
         return (await this.snapshotsWith(options)).fetch(typeof file === "string" || file instanceof Date ? file : file.name, path);
     }
 
     /** Replace all bytes of the grid by those of a snapshot, which is verified first; the rest of a larger grid becomes zero. The snapshot is an open file, the
-     *  path of one, or what {@link fetchSnapshot} takes, which is fetched first; only that needs a `snapshot_address`.
+     *  path of one, or a listed file, label or time, which is fetched first; only that needs a `snapshot_address`.
      *
      *  All nodes must be up. Until it is done they answer others with UNAVAILABLE, and take no snapshots. If it fails in the middle, the error says so, and
      *  they go on refusing until it is called again.
@@ -653,7 +669,7 @@ export class Grid extends EventEmitter {
         this.checkOpen();
         if (snapshot instanceof SnapshotFile)
             return this.restore(snapshot, options);
-        if (typeof snapshot === "object") {
+        if (typeof snapshot === "object" || (await namesLabel(snapshot))) {
             const folder = await mkdtemp(join(largeTempDirectory(), "mcomp-"));
             try {
                 return await this.restoreSnapshot(await this.fetchSnapshot(snapshot, folder, options), options);

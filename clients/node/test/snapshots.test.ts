@@ -23,14 +23,29 @@ const MIB = 1 << 20,
     PAGE = 4096,
     zeros = (pages: number) => Buffer.alloc(pages * PAGE);
 
-async function takeSnapshot(grid: Grid): Promise<SnapshotInfo> {
+async function takeSnapshot(grid: Grid, label?: string): Promise<SnapshotInfo> {
     for (;;) {
         try {
-            return await grid.takeSnapshot();
+            return await grid.takeSnapshot(label === undefined ? {} : {label});
         } catch (error) {
             if (!LATE.test((error as Error).message)) throw error;
         }
     }
+}
+
+async function testLabels(grid: Grid, servers: TestGrid): Promise<void> {
+    await grid.write(0, Buffer.from("before"));
+    const taken = await takeSnapshot(grid, "best");
+    await grid.write(0, Buffer.from("after!"));
+    await takeSnapshot(grid);
+    assert.equal(await grid.resolveLabel("best"), taken.name);
+    await until(async () => (await grid.snapshots()).files[1]?.labels.join() === "best");
+    assert.equal(await grid.fetchSnapshot("best", servers.directory), join(servers.directory, taken.name));
+    await grid.restoreSnapshot("best");
+    assert.equal((await grid.read(0, 6)).toString(), "before");
+    assert.equal((await failure(grid.takeSnapshot({label: ""}))).status, "INVALID_ARGUMENT");
+    await grid.deleteLabel("best");
+    assert.equal((await failure(grid.resolveLabel("best"))).status, "NOT_FOUND");
 }
 
 async function testRoundTrip(grid: Grid, servers: TestGrid): Promise<void> {
@@ -284,6 +299,7 @@ test("a snapshot file is written, and split for a grid of another shape", testWr
 test("a snapshot", async (t) => {
     await TestGrid.withClient({nodes: 2, snapd: true}, async (grid, servers) => {
         await t.test("is taken, listed, fetched and restored", () => testRoundTrip(grid, servers));
+        await t.test("has a label until that is deleted", () => testLabels(grid, servers));
         await t.test("of another grid is restored", () => testForeignSnapshot(grid));
         await t.test("of another grid keeps its regions", () => testRegionNames(grid, servers));
         await t.test("is restored in two runs", () => testResumedRestore(grid, servers));

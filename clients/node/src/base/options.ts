@@ -29,6 +29,7 @@ export const OPTIONS = {
     connect: CONNECT,
     commit: [...CALL, "attempts", "waitMs"],
     map: [...CALL, "sinceRound"],
+    snapshot: [...CALL, "label"],
     lock: [...CALL, "shared", "wait", "name", "leaseMs"],
     region: ["length", "type", "shape", "alignment", "node", "at", "orOpen"],
     dict: ["size", "nodes", "expireMs", "keys"],

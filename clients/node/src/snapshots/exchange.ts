@@ -17,8 +17,9 @@ const RESPONSE_BYTES_MAX = 8 << 20;
 const PROBE_TIMEOUT_MS = 1000; // time for each of a node's two processes to report whether it is active
 const FAILOVER_WAIT_MS = 4000; // time to wait for a failover to complete
 const POLL_MS = 50; // interval between polls during a failover
+const FILE_REQUESTS = ["list", "pullFile", "resolveLabel", "deleteLabel"]; // either process can serve these
 
-type Op = MessageInitShape<typeof RequestSchema>["op"];
+export type Op = MessageInitShape<typeof RequestSchema>["op"];
 type ResultKind = NonNullable<Response["result"]["case"]>;
 type Result<K extends ResultKind> = Extract<Response["result"], {case: K}>["value"];
 
@@ -109,11 +110,7 @@ export class SnapdConnection implements FrameSink {
         const {snapshotAddress: first, secondSnapshotAddress: second} =
             this.context.nodes.listed[this.node]?.config ?? {};
         if (!this.socket && first && second)
-            // either process can list and serve files
-            await this.connectToActive(
-                [first, second],
-                op?.case === "list" || op?.case === "pullFile" ? 0 : FAILOVER_WAIT_MS,
-            );
+            await this.connectToActive([first, second], FILE_REQUESTS.includes(op?.case ?? "") ? 0 : FAILOVER_WAIT_MS);
         return this.sendToEndpoint(op, options);
     }
 

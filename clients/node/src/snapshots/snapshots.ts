@@ -8,7 +8,7 @@ import {McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
 import type {CallOptions} from "../conn/call.js";
 import {type Header, type PullResult, type Response, Status} from "../gen/snapshot_pb.js";
-import {SnapdConnection} from "./exchange.js";
+import {type Op, SnapdConnection} from "./exchange.js";
 import {headerOf, type SnapshotHeader} from "./snapshot.js";
 import {SnapshotWriter} from "./writer.js";
 
@@ -16,6 +16,23 @@ const LEADER_POLL_MS = 1000; // interval between checks that the leader is still
 const STRAGGLER_WAIT_MS = 2000; // time to wait for unresponsive nodes if others have responded
 const LEADER_CHANGES_MAX = 8; // leader changes to follow before giving up
 const REBUILD_POLL_MS = 50; // interval between polls while a node rebuilds a past state
+
+/** Tells labels from file names. The nodes check the details. */
+const isLabel = (text: string): boolean => /^([\w.-]+:)?[A-Za-z][\w-]*$/.test(text);
+
+/** Returns true if `text` is a label rather than a path. A file takes precedence. */
+export const namesLabel = async (text: string): Promise<boolean> =>
+    isLabel(text) &&
+    !(await stat(text).then(
+        (found) => found.isFile(),
+        () => false,
+    ));
+
+/** Returns the label. Errors: TypeError. */
+export function checkLabel(label: unknown): string {
+    if (typeof label !== "string") throw new TypeError(`a label is a string, and not of type ${typeof label}`);
+    return label;
+}
 
 /** A snapshot file that is stored on one or more nodes. */
 export interface SnapshotInfo {
@@ -28,6 +45,8 @@ export interface SnapshotInfo {
     readonly header: SnapshotHeader | undefined;
     /** What is wrong with the file. Empty if its header and trailer are valid. */
     readonly problem: string;
+    /** Your labels for it. An administrator also sees those of users, as `USER:LABEL`. */
+    readonly labels: readonly string[];
 }
 
 /** Result of {@link Grid.snapshots}. */
@@ -134,12 +153,12 @@ export class Snapshots {
     }
 
     /** Asks the leader to take a snapshot, following leader changes. */
-    async take(): Promise<SnapshotInfo> {
+    async take(label: string | undefined): Promise<SnapshotInfo> {
         let node: number | undefined;
         for (let changes = 0; changes <= LEADER_CHANGES_MAX; changes++) {
             node ??= await this.findLeader();
             const taken = await this.withConnections([node, node], (main, monitor) =>
-                this.requestSnapshot(main, monitor),
+                this.requestSnapshot(main, monitor, label),
             );
             if (typeof taken === "object") return taken;
             node = taken;
@@ -151,8 +170,8 @@ export class Snapshots {
     }
 
     /** Requests a snapshot on `main`, and polls `monitor` to check that a slow leader is still alive. */
-    private async sendTakeSnapshot(main: SnapdConnection, monitor: SnapdConnection): Promise<Response> {
-        const taking = main.send({case: "takeSnapshot", value: {}}, {timeoutMs: Infinity});
+    private async sendTakeSnapshot(main: SnapdConnection, monitor: SnapdConnection, op: Op): Promise<Response> {
+        const taking = main.send(op, {timeoutMs: Infinity});
         taking.catch(() => {}); // the error is rethrown below, or no longer matters
         for (let isDone = false; !isDone; ) {
             let timer: NodeJS.Timeout | undefined;
@@ -164,11 +183,17 @@ export class Snapshots {
     }
 
     /** Returns the snapshot, or the leader's number if the request must be repeated there. */
-    private async requestSnapshot(main: SnapdConnection, monitor: SnapdConnection): Promise<SnapshotInfo | number> {
+    private async requestSnapshot(
+        main: SnapdConnection,
+        monitor: SnapdConnection,
+        label: string | undefined,
+    ): Promise<SnapshotInfo | number> {
         const mayFailOver = Boolean(this.context.nodes.listed[main.node]?.config.secondSnapshotAddress);
+        const op: Op =
+            label === undefined ? {case: "takeSnapshot", value: {}} : {case: "takeLabeled", value: {name: label}};
         let response: Response;
         try {
-            response = await this.sendTakeSnapshot(main, monitor);
+            response = await this.sendTakeSnapshot(main, monitor, op);
         } catch (error) {
             if (mayFailOver && error instanceof McompError && error.status === "UNAVAILABLE") return this.findLeader();
             throw error;
@@ -183,7 +208,30 @@ export class Snapshots {
         const {file: name, header} = main.checkResult(response, "takeSnapshot"),
             {file: files} = await main.request({case: "list", value: {}}, "list");
         const bytes = files.find((item) => item.name === name)?.bytes ?? 0n;
-        return withJSON({name, bytes, nodes: [main.node], header: header && headerOf(header), problem: ""});
+        return withJSON({
+            name,
+            bytes,
+            nodes: [main.node],
+            header: header && headerOf(header),
+            problem: "",
+            labels: label ? [label] : [],
+        });
+    }
+
+    // ---- labels ----
+
+    /** Sends the request to the first node that can handle it, and returns the name of the label's file. */
+    async requestLabel(kind: "resolveLabel" | "deleteLabel", name: string): Promise<string> {
+        const failures: McompError[] = [];
+        for (let node = 0; node < this.count; node++) {
+            const result = await this.withConnections([node], (conn) =>
+                conn.request({case: kind, value: {name}}, "label"),
+            ).catch(catchNodeError);
+            if (!(result instanceof McompError)) return result.file;
+            if (!["UNAVAILABLE", "DEADLINE_EXCEEDED", "UNIMPLEMENTED"].includes(result.status)) throw result;
+            failures.push(result);
+        }
+        throw failures[0]!;
     }
 
     // ---- listing ----
@@ -199,7 +247,7 @@ export class Snapshots {
         const failures = responses.filter((item): item is McompError => item instanceof McompError);
         if (failures.length === responses.length) throw failures[0]!;
         responses.forEach((response, node) => {
-            for (const {name, bytes, header, problem} of response instanceof McompError ? [] : response.file) {
+            for (const {name, bytes, header, problem, label} of response instanceof McompError ? [] : response.file) {
                 const key = `${name} ${header ? "" : "damaged"}`,
                     nodes = [...new Set(files.get(key)?.nodes).add(holders[node]!)].sort((a, b) => a - b);
                 files.set(
@@ -210,6 +258,7 @@ export class Snapshots {
                         nodes,
                         header: header && headerOf(header),
                         problem: header ? "" : problem || "damaged",
+                        labels: [...new Set([...label, ...(files.get(key)?.labels ?? [])])].sort(),
                     }),
                 );
             }
@@ -249,8 +298,9 @@ export class Snapshots {
         );
     }
 
-    /** Downloads a snapshot file by name, or the state at a past time from the journals. Returns the path written. */
+    /** Downloads a snapshot file by name or label, or the state at a past time from the journals. Returns the path written. */
     async fetch(source: Date | string, to: string): Promise<string> {
+        if (typeof source === "string" && isLabel(source)) source = await this.requestLabel("resolveLabel", source);
         if (source instanceof Date && isNaN(source.getTime()))
             throw new McompError({status: "INVALID_ARGUMENT", text: "the date is invalid"});
         if (typeof source === "string" && (!source || source.startsWith("@") || basename(source) !== source))

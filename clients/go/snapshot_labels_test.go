@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mcomp
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestSnapshotLabels(t *testing.T) {
+	g := openUnprotected(t)
+	ctx := patient(t)
+	taken, err := g.TakeLabeledSnapshot(ctx, "best")
+	for (errors.Is(err, Unavailable) || errors.Is(err, Aborted) || errors.Is(err, DeadlineExceeded)) && ctx.Err() == nil { // the machine is slow
+		taken, err = g.TakeLabeledSnapshot(ctx, "best")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	takeSnapshot(t, g)
+	if name, err := g.ResolveLabel(ctx, "best"); err != nil || name != taken.Name {
+		t.Error(name, err)
+	}
+	if files, _, err := g.Snapshots(ctx); err != nil || len(files[0].Labels) != 0 || strings.Join(files[1].Labels, ",") != "best" {
+		t.Error(files, err)
+	}
+	path := filepath.Join(t.TempDir(), "best.mcsnap")
+	if err = g.FetchSnapshot(ctx, "best", path); err != nil {
+		t.Fatal(err)
+	}
+	snapshot, err := OpenSnapshot(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	if snapshot.Header().Round != taken.Header.Round {
+		t.Error(snapshot.Header())
+	}
+	if _, err = g.TakeLabeledSnapshot(ctx, "\xff"); !errors.Is(err, InvalidArgument) {
+		t.Error(err)
+	}
+	if err = g.DeleteLabel(ctx, "best"); err != nil {
+		t.Fatal(err)
+	}
+	if err = g.FetchSnapshot(ctx, "best", path); !errors.Is(err, NotFound) {
+		t.Error(err)
+	}
+}
