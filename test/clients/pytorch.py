@@ -37,7 +37,8 @@ sys.path.insert(0, str(TOP / "test"))
 from lib import case  # noqa: E402
 from lib.grid import Grid  # noqa: E402
 from lib.python_client import mcomp  # noqa: E402
-from lib.waiting import PATIENCE_S  # noqa: E402
+from lib.snapshots import status  # noqa: E402
+from lib.waiting import PATIENCE_S, wait_until  # noqa: E402
 
 
 class Rows(torch.utils.data.Dataset):
@@ -54,7 +55,7 @@ class Rows(torch.utils.data.Dataset):
 class PyTorch(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.real = cls.enterClassContext(Grid(nodes=2, snapd=True))
+        cls.real = cls.enterClassContext(Grid(nodes=2, snapd=True, snapshot='interval = "200ms"'))
         cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
         cls.expected = torch.arange(200.0).reshape(50, 4)
         cls.array = cls.grid.create_region("a", shape=(50, 4), dtype="f4").array()
@@ -102,12 +103,14 @@ class PyTorch(unittest.TestCase):
             check=True,
         ).stdout
 
-    def test_the_example_learns_and_resumes(self):
+    def test_the_example_learns_and_resumes_from_its_label(self):
         first = self.train(2)
         table = self.grid.region("items").array()
         checkpoint, other = table.read(), self.grid.create_region("other", 8)
         table[::2] = np.nan  # as if an epoch had diverged
         other.write(0, b"newer")
+        rounds = status(self.real)["rounds_done"]
+        wait_until(lambda: status(self.real)["rounds_done"] > rounds + 20, what="20 periodic snapshots")
         self.assertEqual(self.train(2), "resumed after epoch 2\n")
         np.testing.assert_array_equal(table, checkpoint)
         self.assertEqual(other.read(0, 5), b"newer")

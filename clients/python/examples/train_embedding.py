@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Trains a sparse embedding with PyTorch in four processes, and takes a snapshot after each epoch. It learns which
-items belong to the same group. Kill it and start it again: it resumes from the newest snapshot.
+"""Trains a sparse embedding with PyTorch in four processes, and takes a labeled snapshot after each epoch. It learns
+which items belong to the same group. Kill it and start it again: it resumes from that snapshot.
 
     python3 train_embedding.py EPOCHS
 """
 
 from __future__ import annotations
 
+import math
 import multiprocessing
 import sys
 
@@ -15,6 +16,7 @@ import torch
 
 ITEMS, GROUPS, DIMENSIONS = 1000, 4, 16
 WORKERS, PAIRS, BATCH, LEARNING_RATE = 4, 10_000, 250, 0.2
+LABEL = "train-embedding"
 
 
 def train(table: mcomp.GridArray, seed: int) -> float:
@@ -34,31 +36,31 @@ def train(table: mcomp.GridArray, seed: int) -> float:
 
 
 def resume(grid: mcomp.Grid, arrays: dict[str, mcomp.GridArray]) -> bool:
-    """Copies the arrays back from the newest snapshot, and leaves the rest of the grid alone. Returns false if there is
-    no snapshot that has them."""
-    for checkpoint in grid.snapshots()[:1]:
-        try:
-            saved = {name: grid.snapshot_array(checkpoint, name) for name in arrays}
-        except mcomp.NotFound:
-            break
-        for name, array in arrays.items():
-            array[:] = saved[name]
-        return True
-    return False
+    """Copies the arrays back from the last checkpoint, and leaves the rest of the grid alone. Returns false if there
+    is none."""
+    try:
+        checkpoint = grid.resolve_label(LABEL)
+    except mcomp.NotFound:
+        return False
+    for name, array in arrays.items():
+        array[:] = grid.snapshot_array(checkpoint, name)
+    return True
 
 
 def main(epochs: int) -> None:
     with mcomp.Grid() as grid, multiprocessing.get_context("spawn").Pool(WORKERS) as pool:
         table = grid.create_region("items", shape=(ITEMS, DIMENSIONS), dtype="f4", exist_ok=True).array()
         finished = grid.create_region("items.epochs", shape=1, dtype="i8", exist_ok=True).array()
-        if resume(grid, {"items": table, "items.epochs": finished}) and finished[0] > 0:
+        if resume(grid, {"items": table, "items.epochs": finished}):
             print(f"resumed after epoch {finished[0]}")
         else:
             table[:], finished[0] = 0.1 * torch.randn(ITEMS, DIMENSIONS), 0
         for epoch in range(finished[0] + 1, epochs + 1):
             losses = pool.starmap(train, [(table, epoch * WORKERS + worker) for worker in range(WORKERS)])
+            if not math.isfinite(sum(losses)):
+                sys.exit(f"epoch {epoch} has diverged")  # before it replaces the checkpoint
             finished[0] = epoch
-            grid.take_snapshot()
+            grid.take_snapshot(label=LABEL)
             print(f"epoch {epoch}: loss {sum(losses) / WORKERS:.3f}", flush=True)
 
 
