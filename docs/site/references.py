@@ -26,6 +26,7 @@ ASYNC_CLASSES = """
     _structures.cached_dicts.AsyncCachedDictionary
     _structures.aio_dicts.AsyncLimiter _structures.aio_jobs.AsyncQueue _structures.aio_jobs.AsyncJob
     _structures.aio_jobs.AsyncSchedule _structures.aio_workers.AsyncWorker _structures.logs.AsyncLog
+    _data.barriers.AsyncBarrier
 """
 
 

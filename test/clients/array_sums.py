@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Several processes call add_at() on a grid with two copies and a journal. Each add counts exactly once, whatever
+"""Several processes update arrays, on a grid with two copies and a journal. Each update counts exactly once, whatever
 happens to the servers. MCOMP_TEST_SEED repeats the choice of faults."""
 
 import contextlib
@@ -10,7 +10,9 @@ import random
 import signal
 import sys
 import tempfile
+import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
@@ -18,7 +20,7 @@ import numpy as np
 
 from lib import case, releases
 from lib.durable import DurableGrid
-from lib.grid import program
+from lib.grid import Grid, program
 from lib.python_client import mcomp
 from lib.snapshots import take
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
@@ -30,22 +32,41 @@ SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(
 RELEASE = releases.COMMITS[releases.LAST]
 MACHINES = 0, 1, 2
 COLUMNS = 120  # so that rows span nodes
+FIELD_SHAPE = 5000, 6
 SPAWN = multiprocessing.get_context("spawn")
 
 
+def update_field(field, number):
+    """Applies one of the updates that need axes, masks or further kernels. Their order does not matter."""
+    if number % 4 == 0:
+        field += 1
+    elif number % 4 == 1:
+        field[:, 2] -= 3
+    elif number % 4 == 2:
+        np.add(field, 5, out=field, where=np.arange(field.shape[1]) != 1)
+    else:
+        field[::2, 1:] += np.arange(len(field) // 2, dtype=field.dtype)[:, None]
+
+
 def write(source, seed, batch, calls, stop, results):
-    """Adds 1 to random rows until it is stopped, and then sends how often it has added to each."""
+    """Adds 1 to random rows until it is stopped, and then sends how often it has added to each, and what it has added
+    to the field."""
     with mcomp.Grid(source, timeout=PATIENCE_S) as grid:
         table, rng = grid.region("table").array(), np.random.default_rng(seed)
         counts, ones = np.zeros(len(table), "i8"), np.ones((batch, COLUMNS), "f4")
+        field, added = grid.region("field").array(), np.zeros(FIELD_SHAPE, "i2")
         border = (grid.config.segment_size - table.address) // (4 * COLUMNS)
         while not stop.is_set():
             rows = rng.integers(len(table), size=batch)
             rows[:4] = 7, 7, len(table) - 1, border  # all writers use these
             table.add_at(rows, ones)
             np.add.at(counts, rows, 1)
+            for array in field, added:
+                update_field(array, calls.value)
+            seen = table[rows]
+            assert (seen == seen[:, :1]).all(), "a read has shown a part of an add"
             calls.value += 1
-    results.send(counts)
+    results.send((counts, added))
 
 
 class Training(contextlib.ExitStack):
@@ -56,6 +77,7 @@ class Training(contextlib.ExitStack):
         self.grid = mcomp.Grid(source, timeout=PATIENCE_S)
         rows = self.grid.config.segment_size * 5 // 2 // (4 * COLUMNS)
         self.table = self.grid.create_region("table", shape=(rows, COLUMNS), dtype="f4").array()
+        self.field = self.grid.create_region("field", shape=FIELD_SHAPE, dtype="i2").array()
         self.stop, self.writers = SPAWN.Event(), []
         for number in range(writers):
             calls, (receiver, sender) = SPAWN.RawValue("q"), SPAWN.Pipe(False)
@@ -77,7 +99,8 @@ class Training(contextlib.ExitStack):
         """Stops the writers, and checks the sums."""
         self.wait_for_calls()
         self.stop.set()
-        counts = sum(receiver.recv() for _, _, receiver in self.writers)
+        counts, added = map(sum, zip(*(receiver.recv() for _, _, receiver in self.writers)))
+        assert np.array_equal(self.field.read(), added), f"the field is wrong; the seed is {SEED}"
         found = self.table.read()
         wrong = np.flatnonzero((found != counts[:, None]).any(axis=1))
         assert not wrong.size, f"rows {wrong} have {found[wrong, 0]} instead of {counts[wrong]}; the seed is {SEED}"
@@ -155,6 +178,26 @@ class Faults(unittest.TestCase):
             self.assertGreater(sum(map(grid.count_updates, MACHINES)), 0)
             grid.assert_copies_are_equal()
             training.check_restore(training.grid.snapshots()[-1])
+
+    def test_kills_during_long_updates_in_place(self):
+        with Grid(segment_size="16MiB") as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
+            field, is_done = grid.create_region("field", shape=(1 << 19, 6), dtype="i4").array(), threading.Event()
+            numbers = []
+
+            def update():
+                while not is_done.is_set():
+                    update_field(field, len(numbers) % 2)
+                    numbers.append(len(numbers) % 2)
+
+            with ThreadPoolExecutor(1) as pool:
+                updating = pool.submit(update)
+                for _ in range(case.scale(50)):
+                    target = len(numbers) + 2
+                    wait_until(lambda t=target: len(numbers) >= t or updating.done(), what="some updates")
+                    servers.restart(0)
+                is_done.set()
+                updating.result()
+            self.assertTrue((field == numbers.count(0) - 3 * numbers.count(1) * (np.arange(6) == 2)).all())
 
 
 class Upgrade(unittest.TestCase):
