@@ -194,6 +194,7 @@ class Faults(unittest.TestCase):
                 for _ in range(case.scale(50)):
                     target = len(numbers) + 2
                     wait_until(lambda t=target: len(numbers) >= t or updating.done(), what="some updates")
+                    servers.kill(0)
                     servers.restart(0)
                 is_done.set()
                 updating.result()

@@ -5,7 +5,7 @@ import os
 import random
 import unittest
 
-from support import stopped
+from support import stopped, without_direct_reads
 from lib import grid as real
 from lib.waiting import PATIENCE_S
 
@@ -17,6 +17,7 @@ K = 1 << 16
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
     def setUp(self):
+        self.enterContext(without_direct_reads())
         self.real = self.enterContext(real.Grid(nodes=2, segment_size="64KiB"))
 
     async def asyncSetUp(self):

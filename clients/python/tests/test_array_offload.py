@@ -153,7 +153,9 @@ class Offload(unittest.TestCase):
             local = random_values(self.rng, dtype, 400)
             local[:4] = np.iinfo(dtype).min, np.iinfo(dtype).max, 0, 1
             value = self.rng.integers(-70, 70, 400).astype(dtype)
-            safe = np.where(value < 0, 2, value) if ufunc is np.power else np.where(np.isin(value, (0, -1)), 7, value)
+            safe = (
+                np.where(value < 0, 2, value) if ufunc is np.power else np.where((value == 0) | (value == -1), 7, value)
+            )
             for operand in safe.astype(dtype), value:  # NumPy warns of some of the latter, or refuses them
                 with self.subTest(dtype=dtype, ufunc=ufunc, is_safe=operand is not value):
                     array, original = self.place(local), local.copy()

@@ -11,7 +11,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from support import stopped
+from support import stopped, without_direct_reads
 from lib import grid as real
 from lib.stalls import Late, assert_answered, timing, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
@@ -275,6 +275,7 @@ class Threads(Grids):
 
 class Failures(unittest.TestCase):
     def setUp(self):
+        self.enterContext(without_direct_reads())
         self.real = self.enterContext(real.Grid(nodes=2, segment_size="64KiB"))
         self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
 
