@@ -16,7 +16,7 @@ import threading
 import unittest
 from unittest import mock
 
-from support import VECTORS, stopped
+from support import VECTORS, stopped, without_direct_reads
 from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -93,6 +93,7 @@ class Errors(unittest.TestCase):
 
 class Handles(unittest.TestCase):
     def setUp(self):
+        self.enterContext(without_direct_reads())
         self.real = self.enterContext(real.Grid(nodes=2, segment_size="64KiB"))
         self.grid = self.enterContext(
             mcomp.Grid(self.real.config, timeout=PATIENCE_S, max_sessions=3, client_name="me")

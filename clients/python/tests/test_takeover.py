@@ -15,7 +15,6 @@ from test_pair import Helper
 
 import mcomp
 import mcomp.aio
-from mcomp._arrays import mapped_segment as _memory
 from lib.waiting import PATIENCE_S, wait_until
 
 NODES, K = 3, 1 << 20
@@ -82,7 +81,7 @@ class Takeover(unittest.TestCase):
 
     def test_blocking(self):
         with mcomp.Grid(self.host.info["config"], timeout=PATIENCE_S) as grid:
-            self.assertRaisesRegex(mcomp.FailedPrecondition, "two copies", _memory.map_node, grid, 0)
+            self.assertRaisesRegex(mcomp.FailedPrecondition, "two copies", grid.array(0, 8, "u1").memory)
             threads = [threading.Thread(target=self.load.work, args=(grid, number)) for number in range(2 * NODES)]
             for thread in threads:
                 thread.start()

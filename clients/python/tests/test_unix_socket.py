@@ -12,6 +12,7 @@ from lib import grid as real
 
 import mcomp
 from lib.waiting import PATIENCE_S
+from mcomp._conn import shared_buffer
 
 OPTIONS = {"timeout": PATIENCE_S, "connect_timeout": PATIENCE_S}  # an attempt that times out is repeated over TCP
 
@@ -82,3 +83,26 @@ class UnixSockets(unittest.TestCase):
             mcomp.Grid(mcomp.Config(config.grid, config.segment_size, [f"127.0.0.1:{proxy.port}"]), **OPTIONS) as grid,
         ):
             self.assertFalse(uses_unix_socket(grid))
+
+    def test_long_writes_pass_through_the_shared_buffer(self):
+        data, sent = os.urandom(9 << 20), []
+        put = shared_buffer.SharedBuffer.put
+
+        def record(buffer, number, piece, unanswered):
+            offset = put(buffer, number, piece, unanswered)
+            sent.append(0 if offset is None else len(piece))
+            return offset
+
+        with (
+            real.Grid(segment_size="16MiB", environment={"MCOMP_UNIX": ""}) as servers,
+            mcomp.Grid(servers.config, **OPTIONS) as grid,
+            mock.patch.object(shared_buffer.SharedBuffer, "put", record),
+        ):
+            for address in 0, 12345:  # the second time on a new connection, with a new buffer
+                sent.clear()
+                grid.write(0, b"x")
+                grid.write(address, data)
+                self.assertGreaterEqual(sum(sent), shared_buffer.BUFFER_BYTES // 2)
+                self.assertEqual(grid.read(address, len(data)), data)
+                servers.kill()
+                servers.restart()

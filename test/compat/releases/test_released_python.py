@@ -13,6 +13,7 @@ from released_tests import TOP, ReleasedTests, checkout, excluded, run, upgrade_
 
 from lib import case
 
+NO_DIRECT_READS = '        from unittest import mock; self.enterContext(mock.patch.dict("os.environ", MCOMP_LOCAL="no"))'
 UPGRADE_STEPS = [
     ("(?!test_bursts)", r"\.lock(\(|, )(?=\d|K\b|place\b|address\b)", r".lock_at\1"),
     ("", r'lock, "some\+4"\)', 'lock, "some+08")'),  # the first is a name now
@@ -32,6 +33,9 @@ UPGRADE_STEPS = [
     # The nodes compute more.
     ("test_array_offload", ", not is_copied", ""),
     ("test_array_offload", r"(?<=a\[:, 1:], )False", "True"),
+    # These expect a read to wait for a server.
+    (r"test_(grid|aio|processes)\.", r"class (Failures|Asyncio|Handles)\(.*\n.*setUp.*\n", rf"\g<0>{NO_DIRECT_READS}\n"),
+    ("test_takeover", r".*\b_memory\b.*\n", ""),  # a private name
 ]
 
 

@@ -149,7 +149,7 @@
             memcpy(best, x, count * sizeof *x);                                                            \
         } else if (!to->positions) {                                                                       \
             for (uint64_t i = 0; i < count; i++)                                                           \
-                best[i] = (x[i] BEYOND best[i]) | (x[i] != x[i]) ? x[i] : best[i];                         \
+                best[i] = ((x[i] BEYOND best[i]) | (x[i] != x[i])) ? x[i] : best[i];                       \
         } else {                                                                                           \
             for (uint64_t i = 0; i < count; i++) {                                                         \
                 if (name##_wins(x[i], best[i])) {                                                          \

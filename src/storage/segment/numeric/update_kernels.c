@@ -11,8 +11,8 @@
 #define SUBTRACT(x, y) ((x) - (y))
 #define MULTIPLY(x, y) ((x) * (y))
 #define DIVIDE(x, y) ((x) / (y))
-#define MINIMUM(x, y) (((x) < (y)) | ((x) != (x)) ? (x) : (y)) /* A NaN wins on either side. */
-#define MAXIMUM(x, y) (((x) > (y)) | ((x) != (x)) ? (x) : (y))
+#define MINIMUM(x, y) ((((x) < (y)) | ((x) != (x))) ? (x) : (y)) /* A NaN wins on either side. */
+#define MAXIMUM(x, y) ((((x) > (y)) | ((x) != (x))) ? (x) : (y))
 #define ASSIGN(x, y) ((void)(x), (y))
 #define AND(x, y) ((x) & (y))
 #define OR(x, y) ((x) | (y))
