@@ -140,6 +140,9 @@ class Writes(unittest.TestCase):
     def test_in_place_calls_that_could_lose_updates_are_refused(self) -> None:
         array = self.share(np.ones((2, 2)))
         self.assertRaisesRegex(TypeError, "in place", np.matmul, array, np.ones((2, 2)), out=array)
+        for flat in array.reshape(-1), array.ravel()[1:]:
+            self.assertRaisesRegex(ValueError, "read-only", np.add.at, flat, [1, 1], 1)
+            self.assertIs(type(flat + 1), np.ndarray)
 
     def test_operands_of_other_libraries(self) -> None:
         import pandas

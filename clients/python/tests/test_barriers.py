@@ -53,6 +53,22 @@ class Barriers(unittest.TestCase):
             for number, seen in enumerate(zip(*results.get(PATIENCE_S)), 1):
                 self.assertEqual(sorted(seen), [(4 * number, index) for index in range(4)])
 
+    def test_parties_wait_for_one_that_restores_a_snapshot(self):
+        with (
+            real.Grid(segment_size="4MiB", snapd=True) as servers,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+            mock.patch.object(barriers, "CONFIRM_S", 0.5),
+        ):
+            barrier = grid.barrier("step", 3, PATIENCE_S)
+            for rounds_since in 0, 2:
+                file = grid.take_snapshot()
+                for _ in range(rounds_since):
+                    list(self.threads.map(lambda _: barrier.wait(), range(3)))
+                others = [self.threads.submit(barrier.wait) for _ in range(2)]
+                wait_until(lambda: barrier.n_waiting == 2, what="two parties")
+                grid.restore_snapshot(file)
+                self.assertEqual(sorted([barrier.wait(), *(other.result() for other in others)]), [0, 1, 2])
+
     def test_more_threads_than_parties_pass_in_groups(self):
         barrier = self.create(2)
         for _ in range(case.scale(15)):

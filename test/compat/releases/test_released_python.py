@@ -13,7 +13,9 @@ from released_tests import TOP, ReleasedTests, checkout, excluded, run, upgrade_
 
 from lib import case
 
-NO_DIRECT_READS = '        from unittest import mock; self.enterContext(mock.patch.dict("os.environ", MCOMP_LOCAL="no"))'
+NO_DIRECT_READS = (
+    '        from unittest import mock; self.enterContext(mock.patch.dict("os.environ", MCOMP_LOCAL="no"))'
+)
 UPGRADE_STEPS = [
     ("(?!test_bursts)", r"\.lock(\(|, )(?=\d|K\b|place\b|address\b)", r".lock_at\1"),
     ("", r'lock, "some\+4"\)', 'lock, "some+08")'),  # the first is a name now
@@ -34,8 +36,15 @@ UPGRADE_STEPS = [
     ("test_array_offload", ", not is_copied", ""),
     ("test_array_offload", r"(?<=a\[:, 1:], )False", "True"),
     # These expect a read to wait for a server.
-    (r"test_(grid|aio|processes)\.", r"class (Failures|Asyncio|Handles)\(.*\n.*setUp.*\n", rf"\g<0>{NO_DIRECT_READS}\n"),
-    ("test_takeover", r".*\b_memory\b.*\n", ""),  # a private name
+    (
+        r"test_(grid|aio|processes)\.",
+        r"class (Failures|Asyncio|Handles)\(.*\n.*setUp.*\n",
+        rf"\g<0>{NO_DIRECT_READS}\n",
+    ),
+    ("test_array", r"read\.count, before \+ 1\)(?=\n\n    def test_one_element_or)", "read.count, before)"),
+    # Private names.
+    ("test_takeover", r".*\b_memory\b.*\n", ""),
+    ("test_array_offload", "offload_ranges, (?=reductions)", ""),
 ]
 
 

@@ -3,6 +3,7 @@
 """Requested and labeled snapshots stay, whatever happens to the snapshot processes and their files."""
 
 import asyncio
+import contextlib
 import json
 import shutil
 import unittest
@@ -256,6 +257,9 @@ class Clients(unittest.TestCase):
         self.assertEqual([file.name for file in self.grid.snapshots() if file.labels == ("python",)], [taken.name])
         self.assertEqual(self.grid.snapshot_array("python", "array").tolist(), [1, 1, 1])
         self.assertEqual(self.grid.fetch_snapshot("python", self.real.path("")), self.real.path(taken.name))
+        with contextlib.chdir(self.real.path("")):
+            self.grid.fetch_snapshot("python", "python")
+            self.assertRaisesRegex(mcomp.InvalidArgument, "both a local file", self.grid.restore_snapshot, "python")
         self.grid.restore_snapshot("python")
         self.assertEqual(array.tolist(), [1, 1, 1])
         retry_if_late(lambda: asyncio.run(use_asyncio()))

@@ -186,11 +186,11 @@ class Strided:
 
     def is_same(self, other: Strided) -> bool:
         """Returns true if both layouts cover the same elements in the same order."""
-        return self.offsets is other.offsets and (self.address, self.shape, self.strides, self.dtype) == (
-            other.address,
-            other.shape,
-            other.strides,
-            other.dtype,
+        if self.address != other.address or self.shape != other.shape or self.dtype != other.dtype:
+            return False
+        return self.offsets is other.offsets and (
+            self.strides == other.strides
+            or all(own == its or length == 1 for own, its, length in zip(self.strides, other.strides, self.shape))
         )
 
     def with_axes(self, axes: Sequence[int]) -> Strided:

@@ -16,6 +16,7 @@ import time
 from typing import Any, NamedTuple, TypeVar
 
 from .._base.units import Duration, check_whole_number
+from .._conn.ops import Epochs
 from ..errors import Aborted, BrokenBarrier, CompareFailed, FailedPrecondition, InvalidArgument
 from . import driver, epochs
 from .calls import Committed, Items
@@ -127,66 +128,74 @@ class BarrierBase:
     def _count(self, state: State) -> Steps[int | None]:
         """Counts this party in the state's step. Returns how many did so before, or None if the step is over."""
         try:
-            return (yield from self._commit(self._create_items().compare(0, STATE.pack(*state)).add(COUNT_AT, 1))).adds[
-                0
-            ]
+            items = self._create_items().compare(0, STATE.pack(*state)).add(COUNT_AT, 1)
+            return (yield from self._commit(items)).adds[0]
         except CompareFailed:
             return None
 
-    def _await_step(self, state: State, until: float, deadline: float) -> Steps[State]:
+    def _await_step(
+        self, state: State, until: float, deadline: float, counted_in: Epochs | None = None
+    ) -> Steps[State]:
         """Returns the state after this step. At `until`, fails the round, and breaks the barrier if the deadline has
-        passed too."""
+        passed too. Also fails it if the region's epochs are not `counted_in`, since a restore may have undone counts."""
         items = self._create_items().compare(STEP_AT, state.step + 1).read(0, STATE.size)
+        trusted_until = (
+            time.monotonic() + CONFIRM_S
+        )  # any drop changes the epochs, so the others must get time to arrive
         while (left := until - time.monotonic()) > 0:
             with contextlib.suppress(Aborted):
                 return State(*STATE.unpack((yield from self._commit(items, min(left, POLL_S))).reads[0]))
             current = yield from self._reload()
             if current != state:
                 return current
+            if counted_in not in (None, self._region.epochs) and time.monotonic() > trusted_until:
+                break
         return (yield from self._change(state, state.fail(breaks=time.monotonic() >= deadline)))
 
-    def _finish_step(self, state: State, position: int, until: float, deadline: float) -> Steps[State]:
+    def _do_step(self, state: State, until: float, deadline: float) -> Steps[tuple[State, int | None]]:
+        """Counts this party, and waits for the others. Returns the next state, and the result of _count()."""
+        counted_in = dict(self._region.epochs)
+        position = yield from self._count(state)
+        if position is None:
+            return (yield from self._reload()), None
         if position >= self.parties - 1:
-            return self._change(state, state.advance())
-        return self._await_step(state, until, deadline)
-
-    def _create_error(self) -> BrokenBarrier:
-        return BrokenBarrier(
-            f"barrier {self._name} was broken by a party's timeout, by abort() or by reset(): if it still is, call "
-            "reset() before the parties wait again"
-        )
+            return (yield from self._change(state, state.advance())), position
+        return (yield from self._await_step(state, until, deadline, None if state.step % 2 else counted_in)), position
 
     def _wait(self, timeout: Duration | None) -> Steps[int]:
         seconds = self._timeout if timeout is None else self._region.grid._options.resolve_timeout(timeout)
         deadline, patience, state = time.monotonic() + seconds, CONFIRM_S, self._state
-        if state.is_broken or state.step % 2:
+        if state.is_broken or state.step % 2 or not self._region.epochs:
             state = yield from self._reload()
         while not state.is_broken:
             if state.step % 2:  # the round is full
                 state = yield from self._await_step(state, time.monotonic() + 2 * patience, deadline)
                 continue
-            start, index = state, (yield from self._count(state))
-            if index is None:
-                state = yield from self._reload()
-                continue
-            state = yield from self._finish_step(start, index, deadline, deadline)
-            if index >= self.parties:
+            start, (state, index) = state, (yield from self._do_step(state, deadline, deadline))
+            if index is None or index >= self.parties:
                 continue
             if state == start.advance():
-                position = yield from self._count(state)
-                until = time.monotonic() + patience
-                state = (
-                    yield from self._reload()
-                    if position is None
-                    else self._finish_step(state, position, until, deadline)
-                )
-            self._state, has_passed = state, state.has_passed(start)
-            if has_passed:
-                return index
-            if has_passed is None or state.breaks != start.breaks or state.step <= start.step:
+                state, position = yield from self._do_step(state, time.monotonic() + patience, deadline)
+                self._state, patience = state, 2 * patience
+                if position is not None and (yield from self._has_passed(start, state)):
+                    return index
+            if state.breaks > start.breaks:
                 break
-            patience *= 2
-        raise self._create_error()
+        raise BrokenBarrier(
+            f"barrier {self._name} was broken by a party's timeout, by abort() or by reset(): if it still is, call "
+            "reset() before the parties wait again"
+        )
+
+    def _has_passed(self, start: State, state: State) -> Steps[bool]:
+        """Returns whether a round that this party has confirmed has passed. If nobody can tell, breaks the barrier."""
+        has_passed = state.has_passed(start) if state.step > start.step else None
+        if has_passed is None:
+            yield from self._set_broken(True)
+            raise BrokenBarrier(
+                f"barrier {self._name} is broken, because a snapshot was restored or this party was paused while its "
+                "round ended: call reset() before the parties wait again"
+            )
+        return has_passed
 
     def _set_broken(self, is_broken: bool) -> Steps[None]:
         state = yield from self._reload()

@@ -155,8 +155,20 @@ async def resolve_file(options: Options, file: SnapshotRef, timeout: float) -> S
 
 
 def is_local(snapshot: SnapshotRef) -> bool:
-    """Returns true for the path of a local file. A file takes precedence over a label."""
+    """Returns true for the path of a local file."""
     return isinstance(snapshot, str) and (not LABEL.fullmatch(snapshot) or os.path.isfile(snapshot))
+
+
+async def check_is_no_label(options: Options, path: str | os.PathLike[str], timeout: float) -> None:
+    """Raises InvalidArgument if the path of a local file is also a label."""
+    if isinstance(path, str) and LABEL.fullmatch(path):
+        try:
+            file = await request_label(options, "resolve_label", path, timeout)
+        except Error:
+            return
+        raise InvalidArgument(
+            f"{path!r} is both a local file and the label of {file}: pass './{path}', or the result of fetch_snapshot()"
+        )
 
 
 def resolve_paths(file: SnapshotRef, path: str | os.PathLike[str], grid: str) -> tuple[str, str]:
