@@ -175,6 +175,7 @@ type OperationCount = pbOperationCount
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
 //	UnprotectedStructures      bool // no longer sent
 //	LenientNames               bool // no longer sent
+//	HasTables                  bool // the process can serve tables
 //	Runner                     string // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 //	DiskBytes                  uint64
 //	DiskFreeBytes              uint64

@@ -45,7 +45,10 @@ static bool refuse(const struct cli *cli, const struct mcomp_region *region, con
                    const char *remedy)
 {
     const char *name = mcomp_region_info(region)->name;
-    const char *kind = live->is_log ? "an event log" : live->attempts ? "a job queue" : "a dictionary";
+    const char *kind = live->is_log     ? "an event log"
+                       : live->attempts ? "a job queue"
+                       : live->segments ? "a table"
+                                        : "a dictionary";
     if (region_is_lock_table(mcomp_region_info(region))) {
         kind = "the table of named locks";
         remedy = "use 'mcomp lock'" FORCE_REMEDY;
@@ -53,6 +56,7 @@ static bool refuse(const struct cli *cli, const struct mcomp_region *region, con
     if (!remedy)
         remedy = live->is_log     ? "use 'mcomp log append'" FORCE_REMEDY
                  : live->attempts ? "use 'mcomp jobs put'" FORCE_REMEDY
+                 : live->segments ? "use 'mcomp table load'" FORCE_REMEDY
                                   : "use 'mcomp dict put', 'dict add' or 'dict load'" FORCE_REMEDY;
     cli_message(cli, "%s is %s, which this could destroy; nothing was changed: %s", OUTPUT_NAME(name), kind, remedy);
     return false;

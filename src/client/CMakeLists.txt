@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-mcomp_part(client . admin conn direct locks regions structures txn
+mcomp_part(client . admin conn direct locks regions structures table txn
   LINK mcomp_base mcomp_config mcomp_blocking mcomp_txn mcomp_regions mcomp_structures Threads::Threads)
 
 # libmcomp for others. Each holds all parts it consists of; only what mcomp.h declares can be seen from outside, in the archive too:
@@ -46,7 +46,7 @@ write_basic_package_version_file(mcompConfigVersion.cmake COMPATIBILITY SameMajo
 install(FILES ${PROJECT_SOURCE_DIR}/include/mcomp.h ${PROJECT_SOURCE_DIR}/include/mcomp_status.h ${PROJECT_SOURCE_DIR}/include/mcomp_txn.h
   ${PROJECT_SOURCE_DIR}/include/mcomp_look.h ${PROJECT_SOURCE_DIR}/include/mcomp_recover.h
   ${PROJECT_SOURCE_DIR}/include/mcomp_region.h ${PROJECT_SOURCE_DIR}/include/mcomp_lock.h ${PROJECT_SOURCE_DIR}/include/mcomp_dict.h
-  ${PROJECT_SOURCE_DIR}/include/mcomp_jobs.h ${PROJECT_SOURCE_DIR}/include/mcomp_log.h
+  ${PROJECT_SOURCE_DIR}/include/mcomp_jobs.h ${PROJECT_SOURCE_DIR}/include/mcomp_log.h ${PROJECT_SOURCE_DIR}/include/mcomp_table.h
   DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT libmcomp)
 install(TARGETS mcomp_shared mcomp_static EXPORT mcomp
   LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT libmcomp

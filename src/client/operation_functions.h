@@ -56,6 +56,9 @@ uint8_t *dict_encode_get(uint8_t *out, struct piece *piece, uint32_t timeout_ms)
 bool dict_handle_get_response(struct piece *piece, const struct wire_response *response);
 bool dict_handle_usual_get_result(struct piece *piece, const uint8_t *result, const uint8_t *end);
 
+/* table/table.c */
+bool table_handle_step_response(struct piece *piece, const struct wire_response *response);
+
 /* txn_call.c */
 enum mcomp_status txn_relocate(struct submission *submission, struct mcomp_error *error);
 

@@ -90,7 +90,7 @@ static const struct part *find_source(const struct placement *placement, const s
         bool has_keys =
             hash_range_is_set(entry->range)
                 ? old->keys.first <= entry->range.first && entry->range.last <= old->keys.last &&
-                      dict_kind(&old->dict) == DICTIONARY_PLAIN
+                      dict_has_keys(&old->dict)
                 : strcmp(old->entry.info.name, entry->info.name) == 0 && !hash_range_is_set(old->dict.range);
         if (has_keys && strcmp(old->base_name, base_name) == 0)
             return old;

@@ -16,6 +16,7 @@
 #include "cli/structures/entry_sender.h"
 #include "cli/structures/overrun.h"
 #include "cli/structures/redistribution.h"
+#include "cli/table/restore_table.h"
 #include "client/regions/replace.h"
 #include "core/regions/format.h"
 #include "core/structures/dict_clock.h"
@@ -711,6 +712,21 @@ static enum mcomp_status find_old_regions(struct dict_restore *restore, const st
     return status;
 }
 
+/** Restores the old regions of a table. */
+static enum cli_exit run_for_table(const struct cli *cli, const struct dict_restore *restore)
+{
+    if (!restore->part->reader)
+        return cli_quit(cli, CLI_FAILED, "the file holds a part of a table: restore the table from a snapshot");
+    struct old_table_part *parts = calloc(restore->old_count, sizeof *parts);
+    if (!parts)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    for (uint32_t i = 0; i < restore->old_count; i++)
+        parts[i] = (struct old_table_part){restore->old_regions[i].info.address, restore->old_regions[i].dict};
+    enum cli_exit code = restore_table(cli, restore->part, restore->name, parts, restore->old_count);
+    free(parts);
+    return code;
+}
+
 /** Finds the old regions, restores their entries, and frees what that has allocated. */
 static enum cli_exit restore_regions(struct dict_restore *restore, const struct mcomp_region_info *region)
 {
@@ -725,7 +741,9 @@ static enum cli_exit restore_regions(struct dict_restore *restore, const struct 
         status = add_old_region(restore, region, &err);
     else
         status = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    enum cli_exit code = status == MCOMP_OK ? run(restore->cli, restore) : cli_fail_err(restore->cli, &err);
+    enum cli_exit code = status != MCOMP_OK                    ? cli_fail_err(restore->cli, &err)
+                         : restore->old_regions->dict.segments ? run_for_table(restore->cli, restore)
+                                                               : run(restore->cli, restore);
     arena_close(&restore->arena);
     entry_sender_close(restore->sender);
     mcomp_dict_close(restore->dict);

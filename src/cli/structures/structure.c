@@ -40,7 +40,9 @@ const char *structure_format_summary(const struct structure *structure, char tex
                        structure->read_status == MCOMP_PERMISSION_DENIED ? "no right to read" : "cannot be read now");
     else if (structure->kind != STRUCTURE_NONE)
         (void)snprintf(text, STRUCTURE_TEXT_BYTES, "%" PRIu64 " %s, %u %% full", structure->entries,
-                       forms[structure->kind][structure->entries != 1], structure_used_percent(structure));
+                       structure->is_table ? (structure->entries == 1 ? "row" : "rows")
+                                           : forms[structure->kind][structure->entries != 1],
+                       structure_used_percent(structure));
     return text;
 }
 
@@ -52,10 +54,10 @@ json_t *structure_json(const struct structure *structure)
                                         [STRUCTURE_LOG] = "log"};
     if (structure->kind == STRUCTURE_NONE)
         return json_null();
-    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:b}", "kind", kinds[structure->kind], "entries",
-                     output_json_number(structure->entries), "used_bytes", output_json_number(structure->used_bytes),
-                     "room_bytes", output_json_number(structure->room_bytes), "dropped",
-                     output_json_number(structure->dropped), "damaged", structure->is_damaged);
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:b}", "kind", structure->is_table ? "table" : kinds[structure->kind],
+                     "entries", output_json_number(structure->entries), "used_bytes",
+                     output_json_number(structure->used_bytes), "room_bytes", output_json_number(structure->room_bytes),
+                     "dropped", output_json_number(structure->dropped), "damaged", structure->is_damaged);
 }
 
 static enum mcomp_status find_region(const struct cli *cli, struct mcomp *grid, const char *name)

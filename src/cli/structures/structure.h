@@ -27,6 +27,7 @@ struct structure {
     uint64_t room_bytes;
     uint64_t floor_bytes; /* From the shrink_record of a dictionary or queue. */
     uint64_t failed_jobs; /* Only with structure_inspection.scans_jobs. */
+    bool is_table;        /* The dictionary is a table, and `entries` counts its rows. */
     bool is_small_log;    /* A log that uses all its blocks, but is below its capacity. */
     /* Part count in the first part of a multi-node dictionary, otherwise 1 (0 for NONE). Counters cover this region
      * only. */

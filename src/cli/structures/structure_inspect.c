@@ -91,6 +91,7 @@ static void parse_header(struct item *item, bool scans_jobs)
                  : dict->cache    ? STRUCTURE_CACHE
                                   : STRUCTURE_DICTIONARY;
     info->parts = dict->parts ? dict->parts : 1;
+    info->is_table = dict->segments > 0;
     info->is_part = dict->parts > 1 || hash_range_is_set(dict->range);
     info->is_small_log = dict->is_log && dict->used == dict->blocks &&
                          log_is_below_capacity(dict, le64_get(item->header + LOG_CAPACITY_AT));
@@ -187,7 +188,8 @@ static enum mcomp_status scan_entries(struct batch batch)
     for (struct item *item = batch.items; item < batch.end; item++) {
         if (!is_intact(item->info) || !item->needs_scan || item->info->entries == 0)
             continue;
-        parts[count] = (struct wire_part){.address = item->region.address, .length = item->region.bytes};
+        parts[count] =
+            (struct wire_part){item->region.address, item->region.bytes, item->dict.segments ? item->dict.id : 0};
         infos[count++] = item->info;
     }
     enum mcomp_status status =
@@ -217,6 +219,8 @@ static enum mcomp_status inspect_batch(struct batch batch)
     for (struct item *item = batch.items; item < batch.end; item++)
         parse_header(item, batch.call->scans_jobs);
     status = count_blocks(batch);
+    for (struct item *item = batch.items; item < batch.end; item++)
+        item->info->entries /= item->info->is_table ? item->dict.segments : 1;
     if (status == MCOMP_OK)
         status = scan_entries(batch);
     return status == MCOMP_OK ? read_headers(batch) : status;

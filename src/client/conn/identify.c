@@ -16,7 +16,7 @@
 /** Returns the limit for one step. During discovery, two steps fit into the handle's timeout. */
 static struct blocking_limit step_limit(const struct identify_query *query)
 {
-    uint64_t ms = query->grid->connect_timeout_ms;
+    uint64_t ms = query->timeout_ms ? query->timeout_ms : query->grid->connect_timeout_ms;
     if (query->grid->discovery && query->grid->timeout_ms / 2 < ms)
         ms = query->grid->timeout_ms / 2;
     return (struct blocking_limit){clock_mono_ns() + ms * 1000000u, query->cancel_fd};
@@ -57,7 +57,8 @@ struct identified_process identify_parse_status(const Mcomp__V1__StatusResult *s
 {
     struct identified_process result = {.node = status->node,
                                         .process = status->second_process ? CONFIG_SECOND : CONFIG_HOME,
-                                        .segment_id = status->segment_id};
+                                        .segment_id = status->segment_id,
+                                        .has_tables = status->has_tables};
     if (status->location) {
         result.addresses_hash = status->location->addresses_hash;
         result.own_address = parse_or_zero(status->location->own_address);

@@ -10,8 +10,9 @@
 
 struct identify_query {
     const struct mcomp *grid;
-    uint32_t node; /* the node whose addresses are requested */
-    int cancel_fd; /* the query fails once this is readable; may be -1 */
+    uint32_t node;       /* the node whose addresses are requested */
+    int cancel_fd;       /* the query fails once this is readable; may be -1 */
+    uint32_t timeout_ms; /* for each step; 0 for the handle's timeout for connecting */
 };
 
 struct identified_process {
@@ -19,6 +20,7 @@ struct identified_process {
     enum config_process process;
     uint64_t segment_id;
     uint32_t addresses_hash;
+    bool has_tables;
     struct config_endpoint own_address;
     struct config_node reported; /* addresses of the requested node; zero if the process does not know it */
 };

@@ -218,9 +218,27 @@ static void add_tombstones(struct region_call *call, const struct region_entry *
     }
 }
 
+/** Keeps a program that means a dictionary from dropping a table of that name, and the reverse. It goes by the headers
+ *  that add_tombstones() has read. */
+static enum mcomp_status check_kind(const struct region_call *call, const char *name,
+                                    const struct region_header_swap *swaps, size_t count, bool is_table)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct dict dict;
+        struct err err;
+        if (!swaps[i].is_set || dict_parse_header(swaps[i].before, DICT_ANY_LENGTH, &dict, &err) != MCOMP_OK ||
+            (dict_kind(&dict) == DICTIONARY_TABLE) == is_table)
+            continue;
+        (void)err_set(&err, MCOMP_FAILED_PRECONDITION, "%s was not dropped, because it is %s", name,
+                      is_table ? "no table: use 'mcomp dict drop'" : "a table: use 'mcomp table drop'");
+        return region_set_error(call, &err);
+    }
+    return MCOMP_OK;
+}
+
 /** Tries once to drop the region. Sets *raced if the directory changed concurrently. */
 static enum mcomp_status try_drop(const struct region_call *call, struct region_directory *directory, const char *name,
-                                  region_drop_check *check, uint32_t attempt, bool *raced)
+                                  region_drop_check *check, bool is_table, uint32_t attempt, bool *raced)
 {
     const struct region_entry *dropped[REGION_DICT_PARTS_MAX];
     struct region_limits unused;
@@ -242,6 +260,8 @@ static enum mcomp_status try_drop(const struct region_call *call, struct region_
     struct region_call remaining = *call;
     if (status == MCOMP_OK && call->policy) /* Clients get here only with servers that may not know tombstones. */
         add_tombstones(&remaining, dropped, count, swaps);
+    if (status == MCOMP_OK)
+        status = check_kind(call, name, swaps, count, is_table);
     if (status == MCOMP_OK)
         status = region_store_entries_and_swap(&remaining, directory, dropped, swaps, count, raced);
     free(swaps);
@@ -271,7 +291,7 @@ static enum mcomp_status resume_drop(const struct region_call *call, const struc
 }
 
 enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key,
-                                       region_drop_check *check)
+                                       region_drop_check *check, bool is_table)
 {
     enum mcomp_status status = MCOMP_OK;
     uint32_t attempt = 0;
@@ -282,8 +302,9 @@ enum mcomp_status region_drop_for_user(const struct region_call *call, const str
         if (status != MCOMP_OK)
             return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
         const struct region_entry *entry = region_find_by_key(&directory, key);
-        status = entry && entry->state == REGION_IN_USE ? try_drop(call, &directory, key->name, check, attempt, &raced)
-                                                        : resume_drop(call, &directory, key->name);
+        status = entry && entry->state == REGION_IN_USE
+                     ? try_drop(call, &directory, key->name, check, is_table, attempt, &raced)
+                     : resume_drop(call, &directory, key->name);
         region_directory_free(&directory);
     }
     return status;

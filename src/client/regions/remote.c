@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "client/call.h"
+#include "client/submit.h"
 
 #define BYTES_PER_TIMEOUT (UINT64_C(1) << 30)
 #define RANDOM_NS_MIN 1000u /* at least the last three digits of a creation time are random */
@@ -17,8 +18,8 @@ bool region_remote_is_used(const struct mcomp *grid)
 }
 
 /** Sends a request to the directory's node, which may have to go through `bytes` of memory. */
-static enum mcomp_status call_directory_node(const struct region_call *call, enum wire_op kind, void *message,
-                                             uint64_t bytes, query_taker *take, void *arg)
+static enum mcomp_status query_directory_node(const struct region_call *call, enum wire_op kind, struct query *query,
+                                              uint64_t bytes)
 {
     struct mcomp *grid = call->grid;
     uint64_t timeout_ms = call->timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : call->timeout_ms,
@@ -27,7 +28,15 @@ static enum mcomp_status call_directory_node(const struct region_call *call, enu
                                &timeout_ms) ||
         timeout_ms > MCOMP_NO_TIMEOUT)
         timeout_ms = MCOMP_NO_TIMEOUT;
-    return call_node(grid, kind, mcomp_nodes(grid) - 1, message, take, arg, (uint32_t)timeout_ms, call->error);
+    struct submission submission = {.kind = kind, .node = mcomp_nodes(grid) - 1, .query = query};
+    return call_sync(grid, &submission, (uint32_t)timeout_ms, NULL, call->error);
+}
+
+static enum mcomp_status call_directory_node(const struct region_call *call, enum wire_op kind, void *message,
+                                             uint64_t bytes, query_taker *take, void *arg)
+{
+    struct query query = query_create(kind, message, take, arg);
+    return query_directory_node(call, kind, &query, bytes);
 }
 
 static Mcomp__V1__RegionKey make_key(const struct mcomp_region_info *region)
@@ -78,13 +87,15 @@ static bool take_created_entry(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
-static enum mcomp_status send_create(const struct region_call *call, Mcomp__V1__CreateRegion *request,
+static enum mcomp_status send_create(const struct region_call *call, bool is_table, Mcomp__V1__CreateRegion *request,
                                      struct region_entry *entry, uint64_t *expected_bytes)
 {
     struct creation creation = {.grid = call->grid, .name = request->name};
     request->created_ns = make_creation_time();
-    enum mcomp_status status =
-        call_directory_node(call, WIRE_OP_CREATE_REGION, request, request->length, take_created_entry, &creation);
+    struct query query = query_create(WIRE_OP_CREATE_REGION, request, take_created_entry, &creation);
+    if (is_table)
+        query.request.op_case = MCOMP__V1__REQUEST__OP_CREATE_TABLE;
+    enum mcomp_status status = query_directory_node(call, WIRE_OP_CREATE_REGION, &query, request->length);
     if (status == MCOMP_OK) {
         *entry = creation.entry;
         *expected_bytes = creation.expected_bytes;
@@ -107,7 +118,7 @@ enum mcomp_status region_remote_create(const struct region_call *call, const str
     request.type = info->type;
     request.n_shape = info->dimensions;
     request.shape = info->shape;
-    return send_create(call, &request, entry, &unused);
+    return send_create(call, false, &request, entry, &unused);
 }
 
 enum mcomp_status region_remote_create_part(const struct region_call *call, const struct region_part_spec *spec,
@@ -125,7 +136,7 @@ enum mcomp_status region_remote_create_part(const struct region_call *call, cons
         first = make_key(spec->first);
         request.first_part = &first;
     }
-    return send_create(call, &request, entry, expected_bytes);
+    return send_create(call, spec->is_table, &request, entry, expected_bytes);
 }
 
 /* ---- existing regions ---- */
@@ -149,6 +160,7 @@ enum mcomp_status region_remote_drop(const struct region_call *call, const struc
     request.region = kind == REGION_DROP_ANY ? &key : NULL;
     request.cache = kind == REGION_DROP_CACHE ? &key : NULL;
     request.limiter = kind == REGION_DROP_LIMITER ? &key : NULL;
+    request.table = kind == REGION_DROP_TABLE ? &key : NULL;
     return call_directory_node(call, WIRE_OP_DROP_REGION, &request, bytes, NULL, NULL);
 }
 

@@ -20,9 +20,10 @@ MUST_CHECK enum mcomp_status region_remote_create(const struct region_call *call
 /** A new part of a dictionary, queue or log. */
 struct region_part_spec {
     const char *name;
-    uint64_t bytes;                        /* 0 for the default */
-    bool may_start_small;                  /* the structure can grow by migration */
-    bool for_write;                        /* see CreateRegion.for_write */
+    uint64_t bytes;       /* 0 for the default */
+    bool may_start_small; /* the structure can grow by migration */
+    bool for_write;       /* see CreateRegion.for_write */
+    bool is_table;
     const struct mcomp_region_info *first; /* for a further part of a dictionary: part 0; otherwise NULL */
     uint32_t parts; /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
 };
@@ -39,7 +40,7 @@ MUST_CHECK enum mcomp_status region_remote_grow(const struct region_call *call, 
                                                 uint64_t bytes);
 
 /** What a region must hold to be dropped; see DropRegion. */
-enum region_drop_kind { REGION_DROP_ANY, REGION_DROP_CACHE, REGION_DROP_LIMITER };
+enum region_drop_kind { REGION_DROP_ANY, REGION_DROP_CACHE, REGION_DROP_LIMITER, REGION_DROP_TABLE };
 
 /** Drops a region, with the other parts of its dictionary. `bytes` is the length of all of them. Errors: those of
  *  mcomp_region_drop(), except NOT_FOUND; FAILED_PRECONDITION if it is of another kind. */

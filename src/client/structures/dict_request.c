@@ -548,6 +548,7 @@ enum mcomp_status dict_submit(struct mcomp_queue *queue, struct structure_locati
 struct open_result {
     struct open_part_args *opening;
     uint64_t id;
+    struct table_format table; /* its width is 0 if the node sent none that is valid */
 };
 
 static bool handle_open_result(const struct query *query, const Mcomp__V1__Response *response)
@@ -556,7 +557,11 @@ static bool handle_open_result(const struct query *query, const Mcomp__V1__Respo
     const Mcomp__V1__DictState *state = response->open_part->dict;
     const Mcomp__V1__JobState *jobs = response->open_part->jobs;
     const Mcomp__V1__LogState *log = response->open_part->log;
+    struct err ignored;
     opened->id = response->open_part->id;
+    if (response->open_part->table &&
+        table_format_from_message(response->open_part->table, &opened->table, &ignored) != MCOMP_OK)
+        opened->table.width = 0;
     opened->opening->found = jobs ? LOCATION_JOBS : log ? LOCATION_LOG : LOCATION_DICT;
     if (jobs)
         opened->opening->jobs = (struct mcomp_jobs_counts){jobs->waiting, jobs->delayed, jobs->taken, jobs->failed};
@@ -587,6 +592,21 @@ Mcomp__V1__Part dict_part_to_message(const struct wire_part *part)
     return message;
 }
 
+/** Compares a part's format with the expected one, or adopts it. */
+static enum mcomp_status check_table(struct table_format *expected, const struct table_format *found,
+                                     struct mcomp_error *error)
+{
+    if (found->width == 0)
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                         "this is not a table, or its node is older than mcomp 0.9");
+    if (expected->width == 0)
+        *expected = *found;
+    if (table_formats_match(expected, found))
+        return MCOMP_OK;
+    return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                     "the table has another description than expected: 'mcomp table list' shows it");
+}
+
 enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args,
                                  uint32_t timeout_ms, struct mcomp_error *error)
 {
@@ -606,6 +626,15 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
     open.jobs = args->create && args->kind == LOCATION_JOBS ? &jobs : NULL;
     open.log = args->create && args->kind == LOCATION_LOG ? &log : NULL;
     open.count = args->count;
+    Mcomp__V1__TableOptions table = MCOMP__V1__TABLE_OPTIONS__INIT;
+    Mcomp__V1__TableFormat format;
+    if (args->table) {
+        format = table_format_to_message(args->table);
+        table.format = open.dict ? &format : NULL;
+        table.dict = open.dict;
+        open.dict = NULL;
+        open.table = &table;
+    }
     char name[MCOMP_FULL_NAME_BYTES];
     if (args->region && name_has_label(args->region) && strcmp(name_show(args->region, name), args->region) != 0)
         open.full_name = strchr(name, '/') + 1;
@@ -617,7 +646,7 @@ enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, str
         .kind = WIRE_OP_OPEN_PART, .node = split_node(&grid->segment, part->address), .query = &query};
     enum mcomp_status status = call_sync(grid, &submission, timeout_ms, NULL, error);
     part->id = opened.id;
-    return status;
+    return status == MCOMP_OK && args->table ? check_table(args->table, &opened.table, error) : status;
 }
 
 enum mcomp_status dict_count_parts(struct mcomp *grid, const struct wire_part *parts, struct open_part_args *results,

@@ -4,6 +4,7 @@
 #define CLIENT_STRUCTURES_DICT_REQUEST_H
 
 #include "client/structures/location.h"
+#include "core/structures/table.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
 
@@ -63,6 +64,8 @@ struct open_part_args {
     bool create; /* initialize the structure if the region is empty */
     bool keep;   /* see OpenPart.keep */
     enum location_kind kind;
+    /* NULL unless the dictionary is a table. The part must have this format, which a width of 0 takes from the part. */
+    struct table_format *table;
     bool cache;                    /* for a new dictionary: evict entries when full */
     uint32_t parts;                /* for a new dictionary: number of parts; 0 means 1 */
     struct hash_range range;       /* for a new part of a dictionary with hash ranges */

@@ -79,6 +79,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
                                           .bytes = requested_part_bytes(dict),
                                           .may_start_small = may_start_small(dict),
                                           .for_write = !dict->is_for_wait,
+                                          .is_table = dict->table && !first,
                                           .first = first ? &first->region : NULL,
                                           .parts = first ? 0 : dict->nodes};
     struct region_entry entry;
@@ -154,7 +155,7 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
     bool exists = now && region_is_same(&now->info, &first->region);
     for (size_t i = 0; i < directory.count && exists && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
-        struct open_part_args survivor = {.kind = dict->location.kind};
+        struct open_part_args survivor = {.kind = dict->location.kind, .table = dict->table};
         uint32_t number = directory.entries[i].state == REGION_IN_USE && info->id > first->region.id
                               ? region_part_number(info, base_name)
                               : 0;
@@ -185,6 +186,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     args->region_epoch = found->region_epoch;
     args->kind = dict->location.kind;
     args->cache = dict->cache;
+    args->table = dict->table;
     args->parts = found->number ? 1 : dict->nodes;
     args->attempts = dict->attempts;
     args->expected_bytes = found->expected_bytes;
@@ -328,7 +330,7 @@ static enum mcomp_status find_first_part(struct mcomp_dict *dict, const struct r
                                          struct part_lookup *first, struct open_part_args *args, uint64_t deadline_ns,
                                          struct mcomp_error *error)
 {
-    const char *name = strchr(dict->region, '/') + 1, *kind = kinds[dict->location.kind].name;
+    const char *name = strchr(dict->region, '/') + 1, *kind = dict->table ? "table" : kinds[dict->location.kind].name;
     struct err err;
     bool is_open = open_without_first_part(dict, known, first, args, deadline_ns);
     enum mcomp_status status = is_open ? MCOMP_OK : find_region(dict, NULL, first, deadline_ns, error);
@@ -430,6 +432,7 @@ enum mcomp_status structure_probe(const struct mcomp_dict *dict, bool may_create
     struct mcomp_dict probe = {.grid = dict->grid,
                                .location = {.kind = dict->location.kind, .lock = PTHREAD_MUTEX_INITIALIZER},
                                .cache = dict->cache,
+                               .table = dict->table,
                                .attempts = dict->attempts,
                                .must_exist = dict->must_exist || !may_create,
                                .is_for_wait = true,

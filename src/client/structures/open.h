@@ -11,6 +11,7 @@ struct mcomp_dict {
     struct mcomp *grid;                 /* borrowed */
     struct structure_location location; /* its `kind` must be set before structure_handle_open() */
     bool cache;                         /* the dictionary is a cache */
+    struct table_format *table;         /* borrowed; as in struct open_part_args */
     uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
     uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
     bool must_exist;

@@ -54,6 +54,7 @@ static enum mcomp_status open_part(struct ranged_lookup *lookup, uint32_t index,
                                   .region = entry->info.name,
                                   .kind = LOCATION_DICT,
                                   .cache = lookup->dict->cache,
+                                  .table = lookup->dict->table,
                                   .range = entry->range,
                                   .count = lookup->count};
     enum mcomp_status status = fetch_epoch(lookup, entry, &args.region_epoch);

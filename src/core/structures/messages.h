@@ -55,6 +55,28 @@ struct event_message {
 MUST_CHECK bool event_messages_init(struct event_message *messages, const uint8_t *at, const uint8_t *end,
                                     uint64_t first, uint32_t count, Mcomp__V1__LogReadResult *result);
 
+/** Returns the kind of structure that an OpenPart requires. */
+static inline enum dictionary_kind open_part_kind(const Mcomp__V1__OpenPart *open)
+{
+    return open->dict    ? DICTIONARY_PLAIN
+           : open->jobs  ? DICTIONARY_QUEUE
+           : open->log   ? DICTIONARY_LOG
+           : open->table ? DICTIONARY_TABLE
+                         : DICTIONARY_ANY;
+}
+
+static inline bool open_part_may_create(const Mcomp__V1__OpenPart *open)
+{
+    return open->dict || open->jobs || open->log || (open->table && open->table->format);
+}
+
+#define DICT_IS_TABLE_TEXT "this is a table, and no dictionary: open it as one, or use 'mcomp table'"
+/** Returns true if the OpenPart may come from a program that takes the structure for a dictionary. */
+static inline bool open_part_expects_no_table(const Mcomp__V1__OpenPart *open)
+{
+    return !open->table && !open->part->id && !open->min_bytes && !open->maintenance;
+}
+
 /** Storage for the submessages of an OpenPartResult. */
 struct part_message {
     Mcomp__V1__DictState dict;

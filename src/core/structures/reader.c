@@ -33,6 +33,7 @@ enum structure_status structure_count_block(struct structure_source source, cons
 void structure_finish_count(const struct dict *dict, struct structure_usage *usage)
 {
     usage->room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
+    usage->entries /= dict->segments ? dict->segments : 1;
     /* The blocks may have been read at different times, so expired_bytes can exceed used_bytes. */
     usage->used_bytes -= usage->expired_bytes < usage->used_bytes ? usage->expired_bytes : usage->used_bytes;
 }

@@ -178,6 +178,8 @@ static ProtobufCWireType wire_type_of(ProtobufCType type)
         return PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED;
     case PROTOBUF_C_TYPE_DOUBLE:
         return PROTOBUF_C_WIRE_TYPE_64BIT;
+    case PROTOBUF_C_TYPE_FLOAT:
+        return PROTOBUF_C_WIRE_TYPE_32BIT;
     default:
         MC_ASSERT(type == PROTOBUF_C_TYPE_INT32 || type == PROTOBUF_C_TYPE_INT64 || type == PROTOBUF_C_TYPE_SINT64 ||
                   type == PROTOBUF_C_TYPE_BOOL || type == PROTOBUF_C_TYPE_ENUM);
@@ -213,6 +215,12 @@ static enum mcomp_status decode_value(struct decoder *decoder, struct target tar
         value = le64_get(in->at);
         in->at += sizeof value;
         memcpy(member, &value, sizeof value);
+        return MCOMP_OK;
+    case PROTOBUF_C_TYPE_FLOAT:
+        if ((size_t)(in->end - in->at) < sizeof(float))
+            return report_malformed(decoder, target.message);
+        memcpy(member, in->at, sizeof(float));
+        in->at += sizeof(float);
         return MCOMP_OK;
     default:
         return varint_take(in, &value) ? decode_integer(decoder, target, member, value)

@@ -97,14 +97,16 @@ struct resource_cache {
 static const char *const kind_names[] = {[RESOURCE_REGION] = "region",
                                          [RESOURCE_DICTIONARY] = "dictionary",
                                          [RESOURCE_QUEUE] = "queue",
-                                         [RESOURCE_LOG] = "log"};
+                                         [RESOURCE_LOG] = "log",
+                                         [RESOURCE_TABLE] = "table"};
 
 /* ---- names ---- */
 
 static const char *const prefixes[] = {[RESOURCE_REGION] = "",
                                        [RESOURCE_DICTIONARY] = REGION_DICT_PREFIX,
                                        [RESOURCE_QUEUE] = REGION_JOBS_PREFIX,
-                                       [RESOURCE_LOG] = REGION_LOG_PREFIX};
+                                       [RESOURCE_LOG] = REGION_LOG_PREFIX,
+                                       [RESOURCE_TABLE] = REGION_DICT_PREFIX};
 
 /** Copies the name's region to `stored`. Returns false if the name is invalid. */
 static bool encode_name(const char *prefix, ProtobufCBinaryData name, char stored[MCOMP_REGION_NAME_BYTES])
@@ -164,6 +166,7 @@ static struct mcomp_dict *structure_of(const struct resource *resource)
 {
     return resource->kind == RESOURCE_DICTIONARY ? resource->dict
            : resource->kind == RESOURCE_QUEUE    ? (void *)resource->jobs
+           : resource->kind == RESOURCE_TABLE    ? (void *)resource->table
                                                  : (void *)resource->log;
 }
 
@@ -193,6 +196,8 @@ static enum mcomp_status open_resource(struct lookup *lookup, struct resource *r
         return jobs_open(lookup->grid, resource->name, &queue_options,
                          lookup->is_for_wait ? JOBS_FOR_WAIT : JOBS_FOR_WRITE, &resource->jobs, lookup->timeout_ms,
                          &lookup->error);
+    case RESOURCE_TABLE:
+        return mcomp_table_open(lookup->grid, resource->name, &resource->table, lookup->timeout_ms, &lookup->error);
     default:
         return mcomp_log_open(lookup->grid, resource->name, &log_options, &resource->log, lookup->timeout_ms,
                               &lookup->error);
@@ -251,6 +256,8 @@ static void release_handle(struct handle *handle)
         mcomp_dict_close(handle->resource.dict);
     else if (handle->resource.kind == RESOURCE_QUEUE)
         mcomp_jobs_close(handle->resource.jobs);
+    else if (handle->resource.kind == RESOURCE_TABLE)
+        mcomp_table_close(handle->resource.table);
     else
         mcomp_log_close(handle->resource.log);
     free(handle);

@@ -11,11 +11,12 @@
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
 #include "mcomp_region.h"
+#include "mcomp_table.h"
 #include "server/gateway/rpc.h"
 
 #define RESOURCE_NAME_BYTES MCOMP_FULL_NAME_BYTES
 
-enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG };
+enum resource_kind { RESOURCE_REGION, RESOURCE_DICTIONARY, RESOURCE_QUEUE, RESOURCE_LOG, RESOURCE_TABLE };
 
 /** An open resource. It stays open until all calls that obtained it have finished. */
 struct resource {
@@ -26,6 +27,7 @@ struct resource {
         struct mcomp_dict *dict; /* a dictionary or a cache */
         struct mcomp_jobs *jobs;
         struct mcomp_log *log;
+        struct mcomp_table *table;
     };
 };
 

@@ -105,7 +105,7 @@ enum mcomp_status lock_table_set_up(const struct region_runner *runner, struct m
     if (old && region_is_lock_table(&old->info) &&
         old->info.address / directory.segment_bytes != runner->config->nodes - 1)
         status = region_drop_for_user(&call, &(struct region_key){LOCK_TABLE_NAME, old->info.id, old->info.created_ns},
-                                      NULL);
+                                      NULL, false);
     if (status == MCOMP_OK)
         status = place_table(&call, &setup, &directory);
     region_directory_free(&directory);

@@ -76,8 +76,10 @@ static enum segment_outcome compact_blocks(struct slice *slice, const struct exe
 {
     struct compactor *compactor = slice->compactor;
     struct structure_time time = {0};
-    slice->structure = (struct structure_ref){
-        .offset = compactor->part.offset, .length = compactor->part.length, .id = compactor->part.id};
+    slice->structure = (struct structure_ref){.offset = compactor->part.offset,
+                                              .length = compactor->part.length,
+                                              .id = compactor->part.id,
+                                              .kind = DICTIONARY_ANY};
     slice->lookup = (struct dict_lookup){.executor = executor, .structure = &slice->structure, .err = &slice->err};
     enum segment_outcome outcome =
         dictionary_read_header(executor, &slice->structure, &slice->lookup.dict, &slice->err);

@@ -57,7 +57,7 @@ enum segment_outcome pin_store_floor(const struct executor *executor, const stru
 enum segment_outcome pin_keep(const struct executor *executor, const struct structure_ref *structure,
                               const struct dict *dict, struct err *err)
 {
-    bool is_dictionary = dict_kind(dict) == DICTIONARY_PLAIN;
+    bool is_dictionary = dict_has_keys(dict);
     uint64_t offset = structure->offset + (is_dictionary ? SHRINK_RECORD_AT : DISPOSABLE_LENGTH_AT), word;
     if (dict->first < DICT_TABLE_AT) /* An unaligned log may have entries there. */
         return SEGMENT_DONE;

@@ -299,8 +299,7 @@ static bool is_for_full_part(const struct migration_context *context, const stru
 static bool may_split(const struct growth *growth)
 {
     const struct dict *dict = &growth->part->dict;
-    return may_spread(growth) && split_has_dictionary_name(growth->part) && dict_kind(dict) == DICTIONARY_PLAIN &&
-           !dict->cache;
+    return may_spread(growth) && split_has_dictionary_name(growth->part) && dict_has_keys(dict) && !dict->cache;
 }
 
 /** Returns true if a quota is why the part cannot grow, and then sets the error. */

@@ -27,10 +27,8 @@ void slot_mover_init(struct slot_mover *mover, const struct node *node, const st
     mover->restore_id = migration_restore_id(node);
     mover->to = DICT_NO_BLOCK;
     mover->blocks = part->dict.blocks;
-    mover->structure = (struct structure_ref){.offset = part->offset,
-                                              .length = part->entry.info.bytes,
-                                              .id = part->dict.id,
-                                              .kind = part->dict.attempts ? DICTIONARY_QUEUE : DICTIONARY_PLAIN};
+    mover->structure = (struct structure_ref){
+        .offset = part->offset, .length = part->entry.info.bytes, .id = part->dict.id, .kind = dict_kind(&part->dict)};
 }
 
 enum segment_outcome slot_mover_load(struct slot_mover *mover, const struct executor *executor)

@@ -21,6 +21,8 @@
 #define PLACES_MAX (2 * REGION_DICT_PARTS_MAX)
 #define SAMPLED_BLOCKS 64u
 #define FILLED_PERCENT 60u
+/* Rows have one length, so a table's blocks fill evenly. Its memory also counts for more than its slowest call. */
+#define TABLE_FILLED_PERCENT 82u
 #define DIVISIBLE_PERCENT 50u
 
 static uint32_t count_nodes(const struct region_directory *directory)
@@ -107,7 +109,7 @@ static bool is_filled_to(struct migration_context *context, const struct migrati
 
 bool split_is_well_filled(struct migration_context *context, const struct migration_part *part)
 {
-    return is_filled_to(context, part, FILLED_PERCENT, false);
+    return is_filled_to(context, part, part->dict.segments ? TABLE_FILLED_PERCENT : FILLED_PERCENT, false);
 }
 
 bool split_would_spread(struct migration_context *context, const struct migration_part *part)

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "core/structures/messages.h"
 #include "server/names/name_rights.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/dictionary.h"
@@ -124,7 +125,7 @@ static enum name_verdict check_open_part_writes(struct name_rights *check, const
                                                 struct reply *reply, struct err *err)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    if (!reply->grow || !(open->dict || open->jobs || open->log || open->min_bytes || open->maintenance || open->keep))
+    if (!reply->grow || !(open_part_may_create(open) || open->min_bytes || open->maintenance || open->keep))
         return NAME_ALLOWED;
     bool may_write =
         rights_check(&check->rights, true, request->address, request->address + request->length, err) == MCOMP_OK;

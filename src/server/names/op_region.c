@@ -80,10 +80,12 @@ static enum mcomp_status parse_drop(struct region_request *request, const Mcomp_
                                     struct err *err)
 {
     *request = (struct region_request){.op = WIRE_OP_DROP_REGION};
-    if ((message->region != NULL) + (message->cache != NULL) + (message->limiter != NULL) > 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "region, cache and limiter: set only one of them");
-    if (message->region)
-        return parse_key(&request->key, message->region, err);
+    if ((message->region != NULL) + (message->cache != NULL) + (message->limiter != NULL) + (message->table != NULL) >
+        1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "region, cache, limiter and table: set only one of them");
+    request->is_table = message->table != NULL;
+    if (message->region || message->table)
+        return parse_key(&request->key, message->region ? message->region : message->table, err);
     request->drop_check = message->cache ? drop_check_cache : drop_check_limiter;
     return parse_key(&request->key, message->cache ? message->cache : message->limiter, err);
 }
@@ -91,8 +93,11 @@ static enum mcomp_status parse_drop(struct region_request *request, const Mcomp_
 static enum mcomp_status parse_request(struct region_request *request, const struct wire_request *message,
                                        struct err *err)
 {
-    if (message->op == WIRE_OP_CREATE_REGION)
-        return parse_create(request, message->full->create_region, err);
+    if (message->op == WIRE_OP_CREATE_REGION) { /* create_table is the same message at the same place */
+        enum mcomp_status status = parse_create(request, message->full->create_region, err);
+        request->is_table = message->full->op_case == MCOMP__V1__REQUEST__OP_CREATE_TABLE;
+        return status;
+    }
     if (message->op == WIRE_OP_DROP_REGION)
         return parse_drop(request, message->full->drop_region, err);
     *request = (struct region_request){.op = message->op, .length = message->full->grow_region->length};

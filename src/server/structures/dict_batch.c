@@ -7,6 +7,7 @@
 #include "storage/segment/txn/fast_step.h"
 
 #define US_PER_MS 1000u
+#define LINE_BYTES 64u
 
 /** Reads the header and the clock without locks. Leaves batch->region NULL if a writer interfered or the header is not
  *  the expected one. */
@@ -103,6 +104,18 @@ void dict_batch_prefetch(const struct dict_batch *batch, struct dict_batch_key *
 
 /* ---- gets ---- */
 
+/** Returns the journal position of the last change to what a get has read, or 0 without a journal. */
+static ALWAYS_INLINE uint64_t journal_position(const struct dict_batch *batch, uint64_t hash,
+                                               const struct key_block *block)
+{
+    const struct node *node = batch->executor->node;
+    uint64_t header = batch->structure.offset;
+    return node->journal
+               ? dict_lookup_journal_position(node->segment, header,
+                                              header + dict_slot_offset(dict_slot(&batch->dict, hash)), block->offset)
+               : 0;
+}
+
 /** Returns false if a writer interfered or the block seems damaged. */
 static bool try_fast_get(struct dict_batch *batch, const struct dict_batch_key *key, struct dictionary_value *value,
                          bool *found)
@@ -121,13 +134,8 @@ static bool try_fast_get(struct dict_batch *batch, const struct dict_batch_key *
     struct dict_read_bitmap *reads = cache_reads_of(node, &batch->dict, block.offset);
     if (reads && *found)
         dict_reads_mark(reads, block.bytes, value->entry.key);
-    uint64_t header = batch->structure.offset;
     value->time = batch->time;
-    value->position =
-        node->journal
-            ? dict_lookup_journal_position(node->segment, header,
-                                           header + dict_slot_offset(dict_slot(&batch->dict, key->hash)), block.offset)
-            : 0;
+    value->position = journal_position(batch, key->hash, &block);
     return true;
 }
 
@@ -138,6 +146,41 @@ enum segment_outcome dict_batch_get(struct dict_batch *batch, const struct dict_
         return SEGMENT_DONE;
     refresh_header(batch);
     return dictionary_get(batch->executor, &batch->structure, key->data, key->bytes, value, found, err);
+}
+
+void dict_batch_prefetch_value(const struct dict_batch *batch, const struct dict_batch_key *key, uint32_t bytes)
+{
+    const struct dict *dict = &batch->dict;
+    if (!batch->region || bytes < 2 * LINE_BYTES)
+        return;
+    uint32_t slot = dict_slot(dict, key->hash),
+             number = dict_block_of_slot(dict, slot, le32_get(batch->region + dict_slot_offset(slot)));
+    atomic_signal_fence(memory_order_seq_cst);
+    const uint8_t *block = batch->region + dict_block_offset(dict, number < dict->used ? number : 0);
+    uint32_t offset = dict_prefetch_entry(block, key->hash);
+    for (uint32_t at = 3 * LINE_BYTES; offset && at < bytes + 2 * LINE_BYTES; at += LINE_BYTES)
+        __builtin_prefetch(block + offset + at);
+}
+
+bool dict_batch_try_copy(struct dict_batch *batch, const struct dict_batch_key *key, uint32_t value_bytes,
+                         uint32_t bytes, uint8_t *out, bool *found, uint64_t *position)
+{
+    struct key_block block;
+    struct dict_entry entry;
+    enum dict_status status = map_block(batch, key->hash, &block)
+                                  ? dict_get(block.bytes, batch->dict.generation, key->hash, key->data, key->bytes,
+                                             batch->time.now_us / US_PER_MS, &entry)
+                                  : DICT_DAMAGED;
+    *found = status == DICT_DONE && entry.value.bytes == value_bytes;
+    if (*found)
+        memcpy(out, entry.value.data, bytes);
+    if (!(*found || status == DICT_REFUSED) || !segment_stood_still(batch->executor->node->segment, &block.seq_check)) {
+        refresh_header(batch);
+        return false;
+    }
+    uint64_t read = journal_position(batch, key->hash, &block);
+    *position = read > *position ? read : *position;
+    return true;
 }
 
 /* ---- changes ---- */

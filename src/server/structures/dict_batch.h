@@ -39,6 +39,14 @@ void dict_batch_prefetch(const struct dict_batch *batch, struct dict_batch_key *
 MUST_CHECK enum segment_outcome dict_batch_get(struct dict_batch *batch, const struct dict_batch_key *key,
                                                struct dictionary_value *value, bool *found, struct err *err);
 
+/** Prefetches the first bytes of a key's value. Call it some time after dict_batch_prefetch(). */
+void dict_batch_prefetch_value(const struct dict_batch *batch, const struct dict_batch_key *key, uint32_t bytes);
+
+/** Copies the first `bytes` of a value of `value_bytes` without locks, and raises *position to that in the journal of
+ *  what it has read. Returns false if a writer interfered, or if anything is unusual. */
+MUST_CHECK bool dict_batch_try_copy(struct dict_batch *batch, const struct dict_batch_key *key, uint32_t value_bytes,
+                                    uint32_t bytes, uint8_t *out, bool *found, uint64_t *position);
+
 /** Executes a PUT or REMOVE without conditions, and sets *found to whether the key existed.
  *  Returns MIGRATING if the part is full or sealed. Unless the outcome is DONE, the key is unchanged. */
 MUST_CHECK enum segment_outcome dict_batch_change(struct dict_batch *batch, const struct dict_step *step, bool *found,

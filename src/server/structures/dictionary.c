@@ -40,8 +40,8 @@ static struct txn_item write_item(uint64_t address, const void *data, uint32_t b
 }
 
 enum segment_outcome dictionary_create(const struct executor *executor, const struct structure_ref *structure,
-                                       const struct dict_options *options, uint32_t attempts, uint64_t expected_bytes,
-                                       struct err *err)
+                                       const struct dict_options *options, const struct table_format *table,
+                                       uint32_t attempts, uint64_t expected_bytes, struct err *err)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     const struct node *node = executor->node;
@@ -68,7 +68,7 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
         return SEGMENT_UNDONE;
     bool is_disposable = dict.is_log ? expected_bytes != 0 : starts_small && attempts == JOBS_ATTEMPTS;
     const uint64_t capacity = log_is_growing_length(structure->length) ? expected_bytes : 0;
-    struct txn_item list[6] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
+    struct txn_item list[7] = {{.address = address, .length = sizeof header, .data = zeros, .kind = TXN_ITEM_COMPARE},
                                write_item(address, header, sizeof header)};
     struct segment_items items = {.items = list, .count = 2, .base = node->base};
     if (stored_length_fits(&dict)) {
@@ -77,6 +77,8 @@ enum segment_outcome dictionary_create(const struct executor *executor, const st
                                           : write_item(address + DICT_CLOCK_SAVED_AT, &clock, sizeof clock);
         if (shrink_record_applies(&dict))
             list[items.count++] = write_item(address + SHRINK_RECORD_AT, &shrink, sizeof shrink);
+        if (table)
+            list[items.count++] = write_item(address + TABLE_FORMAT_AT, table, sizeof *table);
         if (is_disposable)
             list[items.count++] =
                 write_item(address + DISPOSABLE_LENGTH_AT, &structure->length, sizeof structure->length);

@@ -4,7 +4,7 @@
 #ifndef SERVER_STRUCTURES_DICTIONARY_H
 #define SERVER_STRUCTURES_DICTIONARY_H
 
-#include "core/structures/dict.h"
+#include "core/structures/table.h"
 #include "server/request/execute.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -38,11 +38,11 @@ MUST_CHECK enum segment_outcome dictionary_read_header(const struct executor *ex
 /** Creates a structure of the kind structure->kind if the region's header is all zeros, and otherwise does nothing. Its
  *  id is structure->id, or random if that is 0. `options` applies to a dictionary, `attempts` to a queue (else it is
  *  0), and `expected_bytes` (see dict_expect_length) to both. For a log, that is its capacity (log_capacity.h), or 0 if
- * the user has given a size. */
+ * the user has given a size. `table` is the format of a table, and otherwise NULL. */
 MUST_CHECK enum segment_outcome dictionary_create(const struct executor *executor,
                                                   const struct structure_ref *structure,
-                                                  const struct dict_options *options, uint32_t attempts,
-                                                  uint64_t expected_bytes, struct err *err);
+                                                  const struct dict_options *options, const struct table_format *table,
+                                                  uint32_t attempts, uint64_t expected_bytes, struct err *err);
 
 /** Sets DICT_NEEDS_… bits in the header, so that older servers refuse the region from now on. Errors: as
  *  dictionary_read_header(). */

@@ -28,6 +28,7 @@
 #include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
+#include "server/structures/table/table_parts.h"
 
 #define SCAN_BYTES (48u << 10) /* A DictScan stops after this many bytes of matching entries. */
 #define SCAN_RUNS 4096u        /* Maximum runs of hash table slots that one DictScan visits. */
@@ -64,18 +65,30 @@ enum mcomp_status dict_check_key(const ProtobufCBinaryData *key, struct err *err
     return err_set(err, MCOMP_INVALID_ARGUMENT, "a key of %zu bytes: keys have 1 to %u", key->len, DICT_KEY_BYTES_MAX);
 }
 
+/** Returns the options for a new part of a dictionary or table, or NULL. */
+static const Mcomp__V1__DictOptions *dict_options_of(const Mcomp__V1__OpenPart *open)
+{
+    return open->table ? open->table->dict : open->dict;
+}
+
 enum mcomp_status check_open_part(const struct node *node, const struct wire_request *request, struct err *err)
 {
     const Mcomp__V1__OpenPart *open = request->full->open_part;
-    if ((open->dict != NULL) + (open->jobs != NULL) + (open->log != NULL) > 1)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "dict, jobs and log: a region holds one of them");
+    if ((open->dict != NULL) + (open->jobs != NULL) + (open->log != NULL) + (open->table != NULL) > 1)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "dict, jobs, log and table: a region holds one of them");
+    const Mcomp__V1__DictOptions *dict = dict_options_of(open);
+    if (open->table && open->table->format &&
+        table_format_from_message(open->table->format, &(struct table_format){0}, err) != MCOMP_OK)
+        return err->code;
+    if (open->table && dict && dict->cache)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a table cannot be a cache");
     if (open->jobs && open->jobs->attempts > JOBS_ATTEMPTS_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "attempts %" PRIu32 ": use 1 to %u", open->jobs->attempts,
                        JOBS_ATTEMPTS_MAX);
-    if (open->dict && open->dict->parts > DICT_PARTS_MAX)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u",
-                       open->dict->parts, DICT_PARTS_MAX);
-    if (open->dict && !hash_range_is_valid((struct hash_range){open->dict->hash_first, open->dict->hash_last}))
+    if (dict && dict->parts > DICT_PARTS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a dictionary of %" PRIu32 " parts: use up to %u", dict->parts,
+                       DICT_PARTS_MAX);
+    if (dict && !hash_range_is_valid((struct hash_range){dict->hash_first, dict->hash_last}))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "hash_first must be less than hash_last, unless both are 0");
     return dict_check_part(node, open->part, err);
 }
@@ -184,21 +197,28 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
                                            struct dict *dict, struct err *err)
 {
     enum segment_outcome outcome = dictionary_read_header(executor, structure, dict, err);
-    if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !(open->dict || open->jobs || open->log))
+    if (outcome != SEGMENT_UNDONE || err->code != MCOMP_NOT_FOUND || !open_part_may_create(open))
         return outcome;
     if (!caller->may_create)
         return refuse_to_create(executor, structure, err);
     uint32_t attempts = open->jobs && open->jobs->attempts ? open->jobs->attempts : JOBS_ATTEMPTS;
     struct dict_options options = {0};
-    if (open->dict)
-        options = (struct dict_options){.cache = open->dict->cache,
-                                        .parts = open->dict->parts,
-                                        .range = {open->dict->hash_first, open->dict->hash_last}};
+    const Mcomp__V1__DictOptions *given = dict_options_of(open);
+    if (given)
+        options = (struct dict_options){
+            .cache = given->cache, .parts = given->parts, .range = {given->hash_first, given->hash_last}};
+    struct table_format format;
+    if (open->table) {
+        if (table_format_from_message(open->table->format, &format, err) != MCOMP_OK)
+            return SEGMENT_UNDONE;
+        options.segments = table_count_segments(table_row_bytes(&format));
+    }
     uint64_t expected_bytes =
         open->log ? choose_log_capacity(executor->node, open, caller->held_rights) : open->expected_bytes;
     if (dict->id == 0) /* The region holds no structure. */
         migration_forget_waiters(executor->node->migration, structure->offset);
-    outcome = dictionary_create(executor, structure, &options, open->jobs ? attempts : 0, expected_bytes, err);
+    outcome = dictionary_create(executor, structure, &options, open->table ? &format : NULL, open->jobs ? attempts : 0,
+                                expected_bytes, err);
     return outcome == SEGMENT_DONE ? dictionary_read_header(executor, structure, dict, err) : outcome;
 }
 
@@ -306,6 +326,37 @@ static void sweep_structure_table(const struct node *node)
     }
 }
 
+/** Replies with the state of an open part. */
+static enum execute_result describe_part(const struct executor *executor, const struct wire_request *request,
+                                         struct reply *reply, const struct dict *dict,
+                                         Mcomp__V1__MaintenanceResult *maintained)
+{
+    const Mcomp__V1__OpenPart *open = request->full->open_part;
+    struct structure_ref structure = structure_ref_from_part(executor->node, open->part);
+    struct structure_usage usage = {0};
+    struct table_format format = {0};
+    struct err err;
+    structure.kind = dict_kind(dict);
+    structure.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
+    enum segment_outcome outcome = dict->is_log  ? event_log_usage(executor, &structure, &usage, &err)
+                                   : open->count ? structure_count(executor, &structure, dict, &usage, &err)
+                                                 : SEGMENT_DONE;
+    structure.id = dict->id;
+    if (outcome == SEGMENT_DONE && open->table)
+        outcome = table_part_open(executor, &structure, &(struct table_part){0}, &format, &err);
+    else if (outcome == SEGMENT_DONE && open->count && !dict->is_log)
+        outcome = check_still_there(executor, &structure, &err);
+    if (outcome != SEGMENT_DONE)
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
+    Mcomp__V1__TableFormat table = table_format_to_message(&format);
+    struct part_message message;
+    part_message_init(&message, dict, &usage, &result);
+    result.maintenance = maintained;
+    result.table = open->table ? &table : NULL;
+    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
+}
+
 enum execute_result run_open_part(const struct executor *executor, const struct wire_request *request,
                                   struct reply *reply)
 {
@@ -315,10 +366,7 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
     struct err err;
     if (structure_table_begin_sweep(executor->node->structures))
         sweep_structure_table(executor->node);
-    structure.kind = open->dict   ? DICTIONARY_PLAIN
-                     : open->jobs ? DICTIONARY_QUEUE
-                     : open->log  ? DICTIONARY_LOG
-                                  : DICTIONARY_ANY;
+    structure.kind = open_part_kind(open);
     if ((open->count || open->maintenance) && dict_reader_must_wait(executor->node, &structure, reply))
         return EXECUTED_WAIT;
     enum segment_outcome outcome = open_or_create(executor, &structure, open, reply->caller, &dict, &err);
@@ -341,21 +389,9 @@ enum execute_result run_open_part(const struct executor *executor, const struct 
         return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION,
                           dict.cache ? "this is a cache: open it as one"
                                      : "this is a dictionary, and no cache: open it as one");
-    struct structure_usage usage = {0};
-    structure.id = 0; /* Tells event_log_find() that the client has just looked up the region. */
-    outcome = dict.is_log   ? event_log_usage(executor, &structure, &usage, &err)
-              : open->count ? structure_count(executor, &structure, &dict, &usage, &err)
-                            : SEGMENT_DONE;
-    structure.id = dict.id;
-    if (outcome == SEGMENT_DONE && open->count && !dict.is_log)
-        outcome = check_still_there(executor, &structure, &err);
-    if (outcome != SEGMENT_DONE)
-        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    Mcomp__V1__OpenPartResult result = MCOMP__V1__OPEN_PART_RESULT__INIT;
-    struct part_message message;
-    part_message_init(&message, &dict, &usage, &result);
-    result.maintenance = open->maintenance ? &maintained : NULL;
-    return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
+    if (dict.segments && open_part_expects_no_table(open))
+        return reply_fail(executor->node, request, reply, MCOMP_FAILED_PRECONDITION, DICT_IS_TABLE_TEXT);
+    return describe_part(executor, request, reply, &dict, open->maintenance ? &maintained : NULL);
 }
 
 /* ---- DictGet ---- */

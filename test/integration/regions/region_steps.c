@@ -45,7 +45,7 @@ static enum mcomp_status change_region(struct mcomp *grid, const char *name, uin
     memcpy(key.name, entry.info.name, sizeof key.name);
     key.id = entry.info.id;
     key.created_ns = entry.info.created_ns;
-    return bytes ? region_grow_for_user(&call, &key, bytes) : region_drop_for_user(&call, &key, NULL);
+    return bytes ? region_grow_for_user(&call, &key, bytes) : region_drop_for_user(&call, &key, NULL, false);
 }
 
 int main(int argc, char **argv)

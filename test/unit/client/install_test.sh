@@ -81,7 +81,8 @@ check "$dir/program/build/with_static"
 # Nothing but the public interface is visible, and all of it is.
 sed -n 's/^MCOMP_API.*[ *]\(mcomp_[a-z_]*\)(.*/\1/p' "$dir/prefix/include/mcomp.h" "$dir/prefix/include/mcomp_txn.h" "$dir/prefix/include/mcomp_look.h" \
     "$dir/prefix/include/mcomp_recover.h" "$dir/prefix/include/mcomp_region.h" "$dir/prefix/include/mcomp_lock.h" \
-    "$dir/prefix/include/mcomp_dict.h" "$dir/prefix/include/mcomp_jobs.h" "$dir/prefix/include/mcomp_log.h" |
+    "$dir/prefix/include/mcomp_dict.h" "$dir/prefix/include/mcomp_jobs.h" "$dir/prefix/include/mcomp_log.h" \
+    "$dir/prefix/include/mcomp_table.h" |
     sort >"$dir/declared"
 [ -s "$dir/declared" ] || fail "no declarations found in the headers"
 nm -D --defined-only "$libdir/libmcomp.so" | awk '{print $3}' | sort >"$dir/exported"

@@ -105,9 +105,10 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
                       "another dictionary, queue or log was there: look its name up, and open it again");
     else if (kind != DICTIONARY_ANY && kind != found)
         (void)err_set(view->err, MCOMP_FAILED_PRECONDITION, "this is a %s",
-                      found == DICTIONARY_QUEUE ? "job queue"
-                      : found == DICTIONARY_LOG ? "log"
-                                                : "dictionary");
+                      found == DICTIONARY_QUEUE   ? "job queue"
+                      : found == DICTIONARY_LOG   ? "log"
+                      : found == DICTIONARY_TABLE ? "table"
+                                                  : "dictionary");
     else
         return true;
     return false;
@@ -571,13 +572,13 @@ bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__
                              Mcomp__V1__OpenPartResult *result)
 {
     struct stored_structure structure;
-    if (!open_structure(view, open->part,
-                        open->dict   ? DICTIONARY_PLAIN
-                        : open->jobs ? DICTIONARY_QUEUE
-                        : open->log  ? DICTIONARY_LOG
-                                     : DICTIONARY_ANY,
-                        &structure))
+    if (!open_structure(view, open->part, open_part_kind(open), &structure))
         return false;
+    if (structure.dict.segments && (open->table || open_part_expects_no_table(open))) {
+        (void)err_set(view->err, MCOMP_FAILED_PRECONDITION,
+                      "this is a table, which a served snapshot cannot read: restore it by name, also in another grid");
+        return false;
+    }
     if (lacks_parts(&structure)) {
         (void)err_set(view->err, MCOMP_NOT_FOUND,
                       "the dictionary was still being created: choose a later snapshot or time");

@@ -48,6 +48,8 @@ static const struct method methods[] = {
 
     GRID(AppendLog, append_log, 0),
     GRID(ReadLog, read_log, METHOD_READ_ONLY),
+    GRID(GetRows, get_rows, METHOD_READ_ONLY),
+    GRID(SearchRows, search_rows, METHOD_READ_ONLY),
 
     GRID(Transact, transact, 0),
     GRID(Batch, batch, 0),

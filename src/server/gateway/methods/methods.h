@@ -47,6 +47,9 @@ rpc_handler handle_put_job, handle_take_job, handle_renew_job, handle_finish_job
 /* logs.c */
 rpc_handler handle_append_log, handle_read_log;
 
+/* tables.c */
+rpc_handler handle_get_rows, handle_search_rows;
+
 /* transact.c, batch.c */
 rpc_handler handle_transact, handle_batch;
 

@@ -109,7 +109,7 @@ static void create_structure(const struct test_node *test, enum area area, enum 
                                             path == JOBS ? DICTIONARY_QUEUE : DICTIONARY_PLAIN};
     const struct dict_options options = {.parts = 1};
     struct err err;
-    DONE(dictionary_create(&test->executor, &structure, &options, path == JOBS ? 5 : 0, 0, &err));
+    DONE(dictionary_create(&test->executor, &structure, &options, NULL, path == JOBS ? 5 : 0, 0, &err));
 }
 
 static void write_directory(const struct test_node *test)

@@ -75,6 +75,11 @@ static const struct expected {
     {"job_wait", "job-wait", "other", true, true},
     {"job_select", "job-select", "other", true, true},
     {"log_read", "log-read", "other", true, true},
+    {"table_gather", "table-gather", "other", true, true},
+    {"table_step", "table-step", "transaction", true, true},
+    {"table_search", "table-search", "other", true, true},
+    {"table_scan", "table-scan", "other", true, true},
+    {"create_table", "create-region", "other", false, true},
 };
 
 static const struct expected *find_expected(const char *field)

@@ -179,7 +179,7 @@ static void no_put_is_lost(void **state)
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
             DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
-        DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, 0, 0, &err));
+        DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, NULL, 0, 0, &err));
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
             filler[i] = (struct filler){&node, i, 0, 0};
             assert_int_equal(pthread_create(&thread[i], NULL, fill, &filler[i]), 0);
@@ -230,7 +230,7 @@ static void puts_follow_entries_that_move(void **state)
     const struct caller caller = {.connection = 1, .traffic = &traffic};
     struct lane_id id = txn_open(node.segment, 1);
     other = txn_open(node.segment, 2);
-    DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, 0, 0, &err));
+    DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, NULL, 0, 0, &err));
     make_batch(&batch, WIRE_STEP_PUT, 0, 0, &id);
     mover = &second;
     struct reply reply = {.caller = &caller, .at = replies, .limit = replies + sizeof replies};
@@ -273,7 +273,7 @@ static void open_recording_node(struct recording_node *recording, struct segment
     recording->lanes[0] = txn_open(segment, 1);
     recording->lanes[1] = txn_open(segment, 2);
     DONE(dictionary_create(&recording->executor, &(struct structure_ref){.length = COPIED_REGION_BYTES},
-                           &(struct dict_options){.parts = 1}, 0, 0, &err));
+                           &(struct dict_options){.parts = 1}, NULL, 0, 0, &err));
 }
 
 /** Builds puts of `value_bytes` bytes, or adds of 1 if that is 0. They change sessions after every third request. */

@@ -64,7 +64,7 @@ static void no_entry_is_lost(void **state)
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
             DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
-        DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, 0, 0, &err));
+        DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, NULL, 0, 0, &err));
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
             filler[i] = (struct filler){&node, i, at};
             assert_int_equal(pthread_create(&thread[i], NULL, fill, &filler[i]), 0);
@@ -138,7 +138,7 @@ static void gets_never_see_torn_values(void **state)
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
     const struct structure_ref at = {.length = REGION_BYTES};
-    DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, 0, 0, &err));
+    DONE(dictionary_create(&with, &at, &(struct dict_options){.cache = false, .parts = 1}, NULL, 0, 0, &err));
     for (uint32_t i = 1; i < FIXTURE_WRITERS; i++) {
         writer[i] = (struct writer){{&node, i, at}, &running};
         assert_int_equal(pthread_create(&thread[i], NULL, put_repeatedly, &writer[i]), 0);

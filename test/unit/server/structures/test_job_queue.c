@@ -118,7 +118,7 @@ static void each_job_is_taken_once(void **state)
         static const uint8_t zeros[STRIPE_BYTES];
         for (uint64_t offset = 0; offset < REGION_BYTES; offset += sizeof zeros)
             DONE(segment_write(shared.node.segment, 0, offset, sizeof zeros, zeros, true));
-        DONE(dictionary_create(&with, &shared.at, NULL, JOBS_ATTEMPTS, 0, &err));
+        DONE(dictionary_create(&with, &shared.at, NULL, NULL, JOBS_ATTEMPTS, 0, &err));
         memset(shared.taken, 0, sizeof shared.taken);
         atomic_store(&shared.put, 0);
         atomic_store(&shared.done, 0);

@@ -100,7 +100,8 @@ static void nothing_is_lost_between_dictionaries(void **state)
         for (uint64_t offset = 0; offset < SEGMENT_BYTES; offset += sizeof zeros)
             DONE(segment_write(node.segment, 0, offset, sizeof zeros, zeros, true));
         for (uint32_t i = 0; i < 2; i++)
-            DONE(dictionary_create(&with, &at[i], &(struct dict_options){.cache = false, .parts = 1}, 0, 0, &err));
+            DONE(
+                dictionary_create(&with, &at[i], &(struct dict_options){.cache = false, .parts = 1}, NULL, 0, 0, &err));
         for (uint32_t i = 0; i < FIXTURE_WRITERS; i++) {
             mover[i] = (struct transfer_thread){&node, i, at};
             assert_int_equal(pthread_create(&thread[i], NULL, run_transfers, &mover[i]), 0);

@@ -30,7 +30,7 @@ static void check_change_waits(struct fixture *fixture, enum dictionary_kind kin
                                  .key = (const uint8_t *)"k",
                                  .key_bytes = 1,
                                  .entry_bytes = 100};
-    DONE(dictionary_create(&executor, &structure, &(struct dict_options){.parts = 1}, 0, 0, &err));
+    DONE(dictionary_create(&executor, &structure, &(struct dict_options){.parts = 1}, NULL, 0, 0, &err));
     DONE(segment_write(node.segment, 0, DICT_SEAL_AT, sizeof seal, &seal, true));
     DONE((kind == DICTIONARY_LOG ? event_log_find : dict_lookup_find)(&lookup));
     DONE(segment_read(node.segment, 0, sizeof before, before, true));

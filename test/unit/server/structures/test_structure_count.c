@@ -82,8 +82,8 @@ static void counts_incrementally(void **state)
     assert_non_null(node.structures);
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
     const struct executor with = {.node = &node, .may_sleep = true};
-    DONE(dictionary_create(&with, &queue, NULL, JOBS_ATTEMPTS, 0, &err));
-    DONE(dictionary_create(&with, &cache, &(struct dict_options){.cache = true, .parts = 1}, 0, 0, &err));
+    DONE(dictionary_create(&with, &queue, NULL, NULL, JOBS_ATTEMPTS, 0, &err));
+    DONE(dictionary_create(&with, &cache, &(struct dict_options){.cache = true, .parts = 1}, NULL, 0, 0, &err));
     put_jobs(&with, &queue);
     DONE(dictionary_read_header(&with, &cache, &dict, &err));
     assert_int_equal(count_all(&node, list, 2), 2);
@@ -141,7 +141,7 @@ static void scans_only_changed_blocks(void **state)
     fixture_open(fixture);
     node.segment = fixture->segment;
     assert_int_equal(txn_sessions_open(&node.sessions, node.segment, FIXTURE_WRITERS, &err), MCOMP_OK);
-    DONE(dictionary_create(&with, &at, &(struct dict_options){.parts = 1}, 0, 0, &err));
+    DONE(dictionary_create(&with, &at, &(struct dict_options){.parts = 1}, NULL, 0, 0, &err));
     for (uint8_t key = 0; key < 240; key++) {
         put_entry(&with, &at, key, key % 3u * DAY_MS);
         assert_int_equal(count_entries(&with, &at), key + 1);

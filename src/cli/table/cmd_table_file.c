@@ -1,0 +1,420 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** mcomp table save and table load: a table as two .npy files, one of ids and one of rows. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "base/file_permissions.h"
+#include "base/le.h"
+#include "cli/commands.h"
+#include "cli/data/local_file.h"
+#include "cli/data/npy_header.h"
+#include "cli/output/output.h"
+#include "client/table/table.h"
+#include "core/regions/format.h"
+
+#define BATCH_BYTES (8u << 20)
+#define HEADER_BYTES 128u /* Of each file that is saved, whatever its shape. */
+#define CHARACTER_BYTES 4u
+
+enum { IDS, ROWS };
+
+struct settings {
+    const char *name, *files[2];
+};
+
+static const struct arg_spec operands[] = {
+    {.name = "NAME", .kind = ARG_TEXT, .offset = offsetof(struct settings, name), .help = "the table"},
+    {.name = "IDS", .kind = ARG_FILE, .offset = offsetof(struct settings, files[IDS]), .help = "a .npy file of N ids"},
+    {.name = "ROWS",
+     .kind = ARG_FILE,
+     .offset = offsetof(struct settings, files[ROWS]),
+     .help = "a .npy file of N rows"},
+};
+
+static size_t batch_rows(const struct table_format *format)
+{
+    return BATCH_BYTES / (format->width * sizeof(float) + table_listed_bytes_max(format));
+}
+
+static enum cli_exit report(const struct cli *cli, const char *name, const char *verb, uint64_t rows)
+{
+    if (cli->json)
+        return cli_json_done(cli, output_json(json_pack("{s:o, s:o}", "table", output_json_text(name), "rows",
+                                                        output_json_number(rows))));
+    cli_message(cli, "%s %" PRIu64 " row%s", verb, rows, rows == 1 ? "" : "s");
+    return CLI_DONE;
+}
+
+/* ---- save ---- */
+
+struct save {
+    struct mcomp_table *table;
+    struct table_listing listing;
+    struct output_file files[2];
+    FILE *streams[2];
+    uint32_t characters; /* Of the longest text id. */
+    uint64_t rows;
+    struct npy_array array;
+    uint8_t header[NPY_HEADER_BYTES_MAX];
+};
+
+/** Converts a text id to UTF-32, and returns the number of characters. */
+static uint32_t decode_text(struct table_id id, uint32_t characters[TABLE_TEXT_BYTES_MAX])
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < id.bytes; i++) {
+        uint8_t byte = id.data[i];
+        if (count > 0 && byte >> 6 == 2)
+            characters[count - 1] = characters[count - 1] << 6 | (byte & 0x3fu);
+        else
+            characters[count++] = byte & (byte < 0x80 ? 0x7fu : byte < 0xe0 ? 0x1fu : byte < 0xf0 ? 0xfu : 0x7u);
+    }
+    return count;
+}
+
+static void write_row(struct save *save, struct table_id id, const float *row)
+{
+    const struct table_format *format = &save->table->format;
+    uint32_t characters[TABLE_TEXT_BYTES_MAX];
+    uint8_t halves[2 * TABLE_WIDTH_MAX];
+    if (format->id_type == TABLE_TEXT) {
+        memset(characters, 0, save->characters * sizeof *characters);
+        decode_text(id, characters);
+        fwrite(characters, CHARACTER_BYTES, save->characters, save->streams[IDS]);
+    } else {
+        fwrite(id.data, 1, id.bytes, save->streams[IDS]);
+    }
+    if (format->weight_type != TABLE_FLOAT16) {
+        fwrite(row, sizeof *row, format->width, save->streams[ROWS]);
+    } else {
+        bool is_finite UNUSED = table_encode(TABLE_FLOAT16, row, format->width, halves);
+        fwrite(halves, 2, format->width, save->streams[ROWS]);
+    }
+    save->rows++;
+}
+
+static enum mcomp_status write_rows(struct save *save, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    const struct table_format *format = &save->table->format;
+    size_t batch = batch_rows(format);
+    float *rows = malloc(batch * format->width * sizeof *rows);
+    uint8_t *found = malloc(batch);
+    enum mcomp_status status = rows && found ? MCOMP_OK : table_report_no_memory(error);
+    for (size_t first = 0; rows && found && first < save->listing.count && status == MCOMP_OK; first += batch) {
+        size_t count = save->listing.count - first < batch ? save->listing.count - first : batch;
+        status = table_gather(save->table, save->listing.ids + first, count, rows, found, timeout_ms, error);
+        for (size_t i = 0; i < count && status == MCOMP_OK; i++)
+            if (found[i])
+                write_row(save, save->listing.ids[first + i], rows + i * format->width);
+    }
+    free(rows);
+    free(found);
+    return status;
+}
+
+/** Writes a file's header, and leaves the position after it. */
+static enum mcomp_status write_header(struct save *save, unsigned which, struct err *err)
+{
+    const struct table_format *format = &save->table->format;
+    struct npy_array *array = &save->array;
+    FILE *stream = save->streams[which];
+    if (which == ROWS)
+        snprintf(array->type, sizeof array->type, "<f%c", format->weight_type == TABLE_FLOAT16 ? '2' : '4');
+    else if (format->id_type == TABLE_TEXT)
+        snprintf(array->type, sizeof array->type, "<U%u", (uint16_t)save->characters);
+    else
+        snprintf(array->type, sizeof array->type, "<%c8", format->id_type == TABLE_INT64 ? 'i' : 'u');
+    array->dimensions = which == ROWS ? 2 : 1;
+    array->shape[0] = save->rows;
+    array->shape[1] = format->width;
+    size_t bytes = npy_header_format(array, save->header);
+    MC_ASSERT(bytes == HEADER_BYTES);
+    if (fseek(stream, 0, SEEK_SET) != 0 || fwrite(save->header, 1, bytes, stream) != bytes || fflush(stream) != 0 ||
+        ferror(stream))
+        return err_path(err, errno, save->files[which].path, "cannot write %s", save->files[which].path);
+    return MCOMP_OK;
+}
+
+static enum mcomp_status open_output(struct save *save, unsigned which, const char *path, struct err *err)
+{
+    enum mcomp_status status = output_file_open(&save->files[which], path, 0, 0666, err);
+    if (status != MCOMP_OK)
+        return status;
+    int fd = dup(save->files[which].fd);
+    save->streams[which] = fd < 0 ? NULL : fdopen(fd, "w");
+    if (save->streams[which])
+        return write_header(save, which, err);
+    status = err_path(err, errno, path, "cannot write %s", path);
+    if (fd >= 0)
+        close(fd);
+    output_file_discard(&save->files[which]);
+    return status;
+}
+
+static enum cli_exit save_table(const struct cli *cli, const struct settings *settings, struct save *save)
+{
+    uint32_t characters[TABLE_TEXT_BYTES_MAX];
+    struct mcomp_error error;
+    struct err err;
+    if (table_list_ids(save->table, &save->listing, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    save->characters = 1;
+    for (size_t i = 0; i < save->listing.count && save->table->format.id_type == TABLE_TEXT; i++) {
+        uint32_t count = decode_text(save->listing.ids[i], characters);
+        save->characters = count > save->characters ? count : save->characters;
+    }
+    if (open_output(save, IDS, settings->files[IDS], &err) != MCOMP_OK ||
+        open_output(save, ROWS, settings->files[ROWS], &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    if (write_rows(save, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    for (unsigned which = IDS; which <= ROWS; which++)
+        if (write_header(save, which, &err) != MCOMP_OK || output_file_sync(&save->files[which], &err) != MCOMP_OK)
+            return cli_fail_err(cli, &err);
+    for (unsigned which = IDS; which <= ROWS; which++) {
+        fclose(save->streams[which]);
+        save->streams[which] = NULL;
+        if (output_file_commit(&save->files[which], &err) != MCOMP_OK)
+            return cli_fail_err(cli, &err);
+    }
+    return report(cli, settings->name, "saved", save->rows);
+}
+
+static enum cli_exit run_save(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    struct mcomp_error error;
+    if (!strcmp(settings->files[IDS], settings->files[ROWS]) || !strcmp(settings->files[IDS], "-") ||
+        !strcmp(settings->files[ROWS], "-"))
+        return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
+    struct save *save = calloc(1, sizeof *save);
+    if (!save)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    enum cli_exit code = mcomp_table_open(grid, settings->name, &save->table, cli_timeout_ms(cli), &error) == MCOMP_OK
+                             ? save_table(cli, settings, save)
+                             : cli_fail(cli, &error, false);
+    for (unsigned which = IDS; which <= ROWS; which++) {
+        if (save->streams[which]) {
+            fclose(save->streams[which]);
+            output_file_discard(&save->files[which]);
+        }
+    }
+    table_listing_free(&save->listing);
+    mcomp_table_close(save->table);
+    free(save);
+    return code;
+}
+
+const struct command command_table_save = {
+    .name = "table save",
+    .summary = "write a table's ids and weights to .npy files",
+    .description = "Write the ids of table NAME to the file IDS, and their weights to ROWS in the same\n"
+                   "order. The optimizer's state is left out: a snapshot has it.",
+    .examples = "  mcomp table save users ids.npy rows.npy",
+    .operands = ARG_TABLE(operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_save,
+    .sessions = 1,
+};
+
+/* ---- load ---- */
+
+struct mapped_array {
+    struct npy_array array;
+    uint8_t *file;
+    uint64_t length;
+    const uint8_t *data;
+    uint64_t item_bytes;
+};
+
+struct load {
+    struct mapped_array inputs[2];
+    struct table_format format; /* What the files suggest, and then the table's. */
+    struct mcomp_table *table;
+    struct table_id *ids; /* This and the next two hold a batch. */
+    uint8_t *id_bytes;
+    float *rows;
+};
+
+static enum mcomp_status map_array(const char *path, struct mapped_array *input, struct err *err)
+{
+    int fd;
+    size_t data_at;
+    enum mcomp_status status = input_file_open(path, &fd, &input->length, err);
+    if (status != MCOMP_OK)
+        return status;
+    void *file = mmap(NULL, input->length, PROT_READ, MAP_PRIVATE, fd, 0);
+    input_file_close(fd);
+    if (file == MAP_FAILED)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a regular .npy file", path);
+    input->file = file;
+    struct err cause;
+    if (npy_header_parse(file, input->length, &input->array, &data_at, &cause) != MCOMP_OK)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: %s", path, cause.text);
+    input->data = input->file + data_at;
+    input->item_bytes = region_type_bytes(input->array.type);
+    return MCOMP_OK;
+}
+
+/** Checks the types and shapes, and sets the format for a new table. */
+static enum mcomp_status check_arrays(struct load *load, struct err *err)
+{
+    const struct npy_array *ids = &load->inputs[IDS].array, *rows = &load->inputs[ROWS].array;
+    bool is_integer = ids->type[1] == 'i' || ids->type[1] == 'u';
+    if (ids->dimensions != 1 || ids->type[0] == '>' || !(is_integer || ids->type[1] == 'U') ||
+        (is_integer && load->inputs[IDS].item_bytes > TABLE_INTEGER_BYTES))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the ids must be a list of little-endian integers or strings");
+    if (rows->dimensions != 2 || rows->is_fortran_order || strncmp(rows->type, "<f", 2) != 0 ||
+        load->inputs[ROWS].item_bytes > sizeof(double) || rows->shape[1] == 0 || rows->shape[1] > TABLE_WIDTH_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "the rows must be a matrix of little-endian floats in C order, with 1 to %u columns",
+                       TABLE_WIDTH_MAX);
+    if (ids->shape[0] != rows->shape[0])
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %" PRIu64 " ids, but %" PRIu64 " rows", ids->shape[0],
+                       rows->shape[0]);
+    load->format =
+        (struct table_format){.width = (uint32_t)rows->shape[1],
+                              .id_type = !is_integer                     ? TABLE_TEXT
+                                         : strcmp(ids->type, "<u8") == 0 ? TABLE_UINT64
+                                                                         : TABLE_INT64,
+                              .weight_type = load->inputs[ROWS].item_bytes == 2 ? TABLE_FLOAT16 : TABLE_FLOAT32};
+    return MCOMP_OK;
+}
+
+/** Converts an id of the file to `out`. The result is empty if the table cannot have it. */
+static struct table_id convert_id(const struct load *load, uint64_t index, uint8_t *out)
+{
+    const struct mapped_array *input = &load->inputs[IDS];
+    const uint8_t *item = input->data + index * input->item_bytes;
+    uint64_t bytes = input->item_bytes;
+    if (load->format.id_type != TABLE_TEXT) {
+        bool is_signed = input->array.type[1] == 'i';
+        memset(out, is_signed && item[bytes - 1] >> 7 ? 0xff : 0, TABLE_INTEGER_BYTES);
+        memcpy(out, item, bytes);
+        bool fits = is_signed == (load->format.id_type == TABLE_INT64) || !(out[TABLE_INTEGER_BYTES - 1] >> 7);
+        return (struct table_id){out, fits ? TABLE_INTEGER_BYTES : 0};
+    }
+    while (bytes > 0 && le32_get(item + bytes - CHARACTER_BYTES) == 0)
+        bytes -= CHARACTER_BYTES;
+    uint32_t length = 0;
+    for (uint64_t at = 0; at < bytes; at += CHARACTER_BYTES) {
+        uint32_t code = le32_get(item + at), extra = code < 0x80 ? 0 : code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
+        if (code > 0x10ffff || length + extra >= TABLE_TEXT_BYTES_MAX)
+            return (struct table_id){out, 0};
+        out[length++] = (uint8_t)(extra ? 0xff80u >> extra | code >> 6 * extra : code);
+        while (extra-- > 0)
+            out[length++] = (uint8_t)(0x80 | (code >> 6 * extra & 0x3f));
+    }
+    return (struct table_id){out, length};
+}
+
+/** Converts and checks a range of ids and rows. */
+static enum mcomp_status convert_batch(struct load *load, uint64_t first, size_t count, struct err *err)
+{
+    const struct mapped_array *input = &load->inputs[ROWS];
+    const struct table_format *format = &load->format;
+    uint8_t stored[TABLE_WIDTH_MAX * sizeof(float)];
+    for (size_t i = 0; i < count; i++) {
+        const uint8_t *item = input->data + (first + i) * format->width * input->item_bytes;
+        float *row = load->rows + i * format->width;
+        load->ids[i] = convert_id(load, first + i, load->id_bytes + i * table_listed_bytes_max(format));
+        if (!table_id_is_valid(format, load->ids[i]))
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "the table cannot have the id at index %" PRIu64 "; nothing was changed", first + i);
+        for (uint32_t column = 0; column < format->width && input->item_bytes == sizeof(double); column++) {
+            double number;
+            memcpy(&number, item + column * sizeof number, sizeof number);
+            row[column] = (float)number;
+        }
+        if (input->item_bytes != sizeof(double))
+            table_decode(input->item_bytes == 2 ? TABLE_FLOAT16 : TABLE_FLOAT32, item, format->width, row);
+        if (!table_is_finite(row, format->width) || !table_encode(format->weight_type, row, format->width, stored))
+            return err_set(err, MCOMP_INVALID_ARGUMENT,
+                           "the row at index %" PRIu64 " has NaN or too large a number; nothing was changed",
+                           first + i);
+    }
+    return MCOMP_OK;
+}
+
+/** Converts all rows, and writes them if there is a table. */
+static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, struct mcomp_table *table)
+{
+    uint64_t total = load->inputs[IDS].array.shape[0], batch = batch_rows(&load->format);
+    struct mcomp_error error;
+    struct err err;
+    for (uint64_t first = 0; first < total; first += batch) {
+        size_t count = total - first < batch ? total - first : batch;
+        if (convert_batch(load, first, count, &err) != MCOMP_OK)
+            return cli_fail_err(cli, &err);
+        if (table &&
+            table_write(table, TABLE_ASSIGN, load->ids, count, load->rows, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+            cli_message(cli, "the first %" PRIu64 " rows were loaded, and perhaps some others", first);
+            return cli_fail(cli, &error, false);
+        }
+    }
+    return CLI_DONE;
+}
+
+static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const char *name, struct load *load)
+{
+    struct mcomp_error error;
+    enum mcomp_status status = mcomp_table_open(grid, name, &load->table, cli_timeout_ms(cli), &error);
+    if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
+        return cli_fail(cli, &error, false);
+    const struct table_format *format = load->table ? &load->table->format : &load->format;
+    if (format->width != load->format.width || (format->id_type == TABLE_TEXT) != (load->format.id_type == TABLE_TEXT))
+        return cli_quit(cli, CLI_FAILED, "the files do not suit the table, which has %s ids and %" PRIu32 " columns",
+                        format->id_type == TABLE_TEXT ? "text" : "integer", format->width);
+    if (load->table)
+        load->format = *format;
+    size_t batch = batch_rows(format);
+    load->ids = calloc(batch, sizeof *load->ids);
+    load->id_bytes = calloc(batch, table_listed_bytes_max(format));
+    load->rows = calloc(batch, format->width * sizeof(float));
+    if (!load->ids || !load->id_bytes || !load->rows)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    enum cli_exit code = pass_over_rows(cli, load, NULL);
+    if (code == CLI_DONE && !load->table &&
+        table_open(grid, name, format, &load->table, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        code = cli_fail(cli, &error, false);
+    if (code == CLI_DONE)
+        code = pass_over_rows(cli, load, load->table);
+    return code == CLI_DONE ? report(cli, name, "loaded", load->inputs[IDS].array.shape[0]) : code;
+}
+
+static enum cli_exit run_load(const struct cli *cli, struct mcomp *grid, const void *opaque)
+{
+    const struct settings *settings = opaque;
+    struct load *load = calloc(1, sizeof *load);
+    struct err err;
+    if (!load)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    bool is_valid = map_array(settings->files[IDS], &load->inputs[IDS], &err) == MCOMP_OK &&
+                    map_array(settings->files[ROWS], &load->inputs[ROWS], &err) == MCOMP_OK &&
+                    check_arrays(load, &err) == MCOMP_OK;
+    enum cli_exit code = is_valid ? load_table(cli, grid, settings->name, load) : cli_fail_err(cli, &err);
+    for (unsigned which = IDS; which <= ROWS; which++)
+        if (load->inputs[which].file)
+            munmap(load->inputs[which].file, load->inputs[which].length);
+    mcomp_table_close(load->table);
+    free(load->ids);
+    free(load->id_bytes);
+    free(load->rows);
+    free(load);
+    return code;
+}
+
+const struct command command_table_load = {
+    .name = "table load",
+    .summary = "set a table's weights from .npy files",
+    .description = "Set the weights of the ids in the file IDS to the rows in ROWS. Other rows, and the\n"
+                   "optimizer's state, stay. A missing table is created without an optimizer.",
+    .examples = "  mcomp table load users ids.npy rows.npy",
+    .operands = ARG_TABLE(operands),
+    .settings_bytes = sizeof(struct settings),
+    .run_on_grid = run_load,
+    .sessions = 1,
+};

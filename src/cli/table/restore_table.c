@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/table/restore_table.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "cli/output/output.h"
+#include "cli/snapshot/serve/structures.h"
+#include "cli/snapshot/snapshot.h"
+#include "client/table/table.h"
+#include "core/structures/dict_layout.h"
+
+/* The parts take turns in so many steps, since a growing table should get rows from all hash ranges evenly. */
+#define SLICES 64u
+#define BATCH_BYTES (8u << 20)
+
+/** An entry of the snapshot. */
+struct segment {
+    struct table_id id; /* Must be first. */
+    uint32_t number;
+    const uint8_t *value; /* NULL while only the ids are collected. */
+};
+
+struct table_restore {
+    const struct cli *cli;
+    const struct restore_part *request;
+    const char *name;
+    struct table_format format;
+    uint32_t row_segments;
+    struct mcomp_table *table;
+    bool needs_values;
+    struct arena arena; /* Holds the ids and values of `segments`. */
+    struct segment *segments;
+    size_t count, capacity;
+    const char *problem;
+};
+
+static const char damaged[] = "the table is damaged in the snapshot: use an earlier one";
+
+static void collect_segment(void *arg, uint64_t hash UNUSED, const struct dict_entry *entry)
+{
+    struct table_restore *restore = arg;
+    bool is_wide = restore->row_segments > 1;
+    const struct table_id id = {entry->key, (uint32_t)entry->key_bytes - is_wide};
+    uint32_t number = is_wide ? id.data[id.bytes] : 0;
+    if (number >= restore->row_segments || !table_id_is_valid(&restore->format, id) || entry->value.type != DICT_DATA ||
+        entry->value.bytes != table_segment_bytes(table_row_bytes(&restore->format), number)) {
+        restore->problem = damaged;
+        return;
+    }
+    if (restore->count == restore->capacity) {
+        struct segment *grown = realloc(restore->segments, (2 * restore->capacity + 1) * sizeof *grown);
+        restore->segments = grown ? grown : restore->segments;
+        restore->capacity = grown ? 2 * restore->capacity + 1 : restore->capacity;
+    }
+    size_t value_bytes = restore->needs_values ? entry->value.bytes : 0;
+    uint8_t *copy = restore->count < restore->capacity ? arena_alloc(&restore->arena, id.bytes + value_bytes) : NULL;
+    if (!copy) {
+        restore->problem = "out of memory";
+        return;
+    }
+    memcpy(mempcpy(copy, id.data, id.bytes), entry->value.data, value_bytes);
+    restore->segments[restore->count++] =
+        (struct segment){{copy, id.bytes}, number, value_bytes ? copy + id.bytes : NULL};
+}
+
+/** Adds the entries in one of `slices` shares of a part's blocks. */
+static enum cli_exit collect(struct table_restore *restore, const struct old_table_part *part, uint64_t slice,
+                             uint32_t slices)
+{
+    uint64_t block[DICT_BLOCK_BYTES / sizeof(uint64_t)];
+    struct err err;
+    for (uint64_t i = slice * part->dict.used / slices; i < (slice + 1) * part->dict.used / slices; i++) {
+        if (snapshot_view_read(restore->request->reader, part->address + dict_block_offset(&part->dict, (uint32_t)i),
+                               sizeof block, block, &err) != MCOMP_OK)
+            return cli_fail_err(restore->cli, &err);
+        if (dict_for_each(&part->dict, (const uint8_t *)block, 0, collect_segment, restore) != DICT_DONE)
+            restore->problem = damaged;
+        if (restore->problem)
+            return cli_quit(restore->cli, CLI_FAILED, "%s", restore->problem);
+    }
+    return CLI_DONE;
+}
+
+static int compare_segments(const void *a, const void *b)
+{
+    int order = table_compare_ids(a, b);
+    return order ? order : (int)((const struct segment *)a)->number - (int)((const struct segment *)b)->number;
+}
+
+/** Sorts the segments, and checks that they make whole rows. */
+static enum cli_exit sort_segments(struct table_restore *restore)
+{
+    const struct segment *segments = restore->segments;
+    if (restore->count > 0)
+        qsort(restore->segments, restore->count, sizeof *segments, compare_segments);
+    bool is_whole = restore->count % restore->row_segments == 0;
+    for (size_t i = 0; i < restore->count && is_whole; i++)
+        is_whole = segments[i].number == i % restore->row_segments &&
+                   table_compare_ids(&segments[i], &segments[i - segments[i].number]) == 0;
+    return is_whole ? CLI_DONE : cli_quit(restore->cli, CLI_FAILED, "%s", damaged);
+}
+
+static enum cli_exit report_partial(const struct table_restore *restore, const struct mcomp_error *error)
+{
+    cli_message(restore->cli, "the table is only partly restored: repeat the restore");
+    return cli_fail(restore->cli, error, false);
+}
+
+/** Writes the rows of the sorted segments to the table. */
+static enum cli_exit store_rows(struct table_restore *restore)
+{
+    const struct table_format *format = &restore->format;
+    size_t floats = table_row_floats(format), batch = BATCH_BYTES / (floats * sizeof(float) + sizeof(struct table_id));
+    struct table_id *ids = calloc(batch, sizeof *ids);
+    float *rows = malloc(batch * floats * sizeof *rows);
+    struct mcomp_error error;
+    enum mcomp_status status = ids && rows ? MCOMP_OK : table_report_no_memory(&error);
+    for (size_t i = 0, count = 0; ids && rows && i < restore->count && status == MCOMP_OK; i++) {
+        const struct segment *segment = &restore->segments[i];
+        size_t unit = table_float_bytes(format), first = (size_t)segment->number * TABLE_SEGMENT_BYTES / unit;
+        table_decode(format->weight_type, segment->value,
+                     table_segment_bytes(table_row_bytes(format), segment->number) / unit,
+                     rows + count * floats + first);
+        if (segment->number + 1 < restore->row_segments)
+            continue;
+        ids[count++] = segment->id;
+        if (count == batch || i + 1 == restore->count) {
+            status = table_write(restore->table, TABLE_LOAD, ids, count, rows, cli_timeout_ms(restore->cli), &error);
+            count = 0;
+        }
+    }
+    free(ids);
+    free(rows);
+    return status == MCOMP_OK ? CLI_DONE : report_partial(restore, &error);
+}
+
+static enum cli_exit store_all_rows(struct table_restore *restore, const struct old_table_part *parts, uint32_t count)
+{
+    /* The segments of a row may be in any blocks of its part. */
+    uint32_t slices = restore->row_segments > 1 ? 1 : SLICES;
+    enum cli_exit code = CLI_DONE;
+    restore->needs_values = true;
+    for (uint32_t i = 0; i < slices * count && code == CLI_DONE; i++) {
+        arena_reset(&restore->arena);
+        restore->count = 0;
+        code = collect(restore, &parts[i % count], i / count, slices);
+        code = code == CLI_DONE ? sort_segments(restore) : code;
+        code = code == CLI_DONE ? store_rows(restore) : code;
+    }
+    return code;
+}
+
+/** Opens the live table if there is one, and lists its ids that are not among the sorted segments. */
+static enum cli_exit find_newer_rows(struct table_restore *restore, struct table_listing *newer)
+{
+    const struct cli *cli = restore->cli;
+    struct mcomp_error error;
+    enum mcomp_status status =
+        mcomp_table_open(restore->request->grid, restore->name, &restore->table, cli_timeout_ms(cli), &error);
+    if (status == MCOMP_NOT_FOUND)
+        return CLI_DONE;
+    if (status == MCOMP_FAILED_PRECONDITION ||
+        (status == MCOMP_OK && !table_formats_match(&restore->format, &restore->table->format)))
+        return cli_quit(cli, CLI_FAILED,
+                        "%s is not the kind of table that the snapshot has: drop it, and repeat the restore",
+                        restore->name);
+    if (status != MCOMP_OK || table_list_ids(restore->table, newer, cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    size_t live = newer->count;
+    newer->count = 0;
+    for (size_t i = 0; i < live; i++)
+        if (restore->count == 0 ||
+            !bsearch(&newer->ids[i], restore->segments, restore->count, sizeof *restore->segments, table_compare_ids))
+            newer->ids[newer->count++] = newer->ids[i];
+    return CLI_DONE;
+}
+
+static enum cli_exit replace_rows(struct table_restore *restore, const struct old_table_part *parts, uint32_t count,
+                                  const struct table_listing *newer)
+{
+    const struct cli *cli = restore->cli;
+    const struct restore_part *request = restore->request;
+    uint64_t cut_utc_ns = snapshot_reader_header(request->reader)->cut_utc_ns;
+    size_t rows = restore->count / restore->row_segments;
+    char when[SNAPSHOT_TIME_BYTES];
+    struct mcomp_error error;
+    snapshot_format_time(cut_utc_ns, when);
+    if (!request->yes) {
+        fprintf(stderr,
+                "This stores %zu rows of table %s as they were at %s, and removes %zu newer ones.\n"
+                "Are you sure? [y/N] ",
+                rows, restore->name, when, newer->count);
+        if (!cli_is_agreed())
+            return cli_quit(cli, CLI_FAILED, "nothing was changed");
+    }
+    if (!restore->table && table_open(request->grid, restore->name, &restore->format, &restore->table,
+                                      cli_timeout_ms(cli), &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    if (table_write(restore->table, TABLE_REMOVE, newer->ids, newer->count, NULL, cli_timeout_ms(cli), &error) !=
+        MCOMP_OK)
+        return report_partial(restore, &error);
+    enum cli_exit code = store_all_rows(restore, parts, count);
+    if (code == CLI_DONE && cli->json)
+        return cli_json_done(
+            cli,
+            output_json(json_pack("{s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(request->name), "cut_utc_ns",
+                                  output_json_number(cut_utc_ns), "table", output_json_text(restore->name), "rows",
+                                  output_json_number(rows), "removed", output_json_number(newer->count))));
+    if (code == CLI_DONE)
+        printf("table %s is as of %s: %zu rows; %zu newer ones were removed\n", OUTPUT_ESCAPED(restore->name), when,
+               rows, newer->count);
+    return code;
+}
+
+enum cli_exit restore_table(const struct cli *cli, const struct restore_part *request, const char *name,
+                            const struct old_table_part *parts, uint32_t count)
+{
+    struct table_restore restore = {.cli = cli, .request = request, .name = name, .row_segments = parts->dict.segments};
+    struct table_listing newer = {0};
+    uint8_t header[TABLE_FORMAT_END];
+    struct err err;
+    if (snapshot_view_read(request->reader, parts->address, sizeof header, header, &err) != MCOMP_OK ||
+        table_format_parse(&parts->dict, header, &restore.format, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    arena_init(&restore.arena);
+    enum cli_exit code = CLI_DONE;
+    for (uint32_t i = 0; i < count && code == CLI_DONE; i++)
+        code = collect(&restore, &parts[i], 0, 1);
+    code = code == CLI_DONE ? sort_segments(&restore) : code;
+    code = code == CLI_DONE ? find_newer_rows(&restore, &newer) : code;
+    code = code == CLI_DONE ? replace_rows(&restore, parts, count, &newer) : code;
+    table_listing_free(&newer);
+    mcomp_table_close(restore.table);
+    arena_close(&restore.arena);
+    free(restore.segments);
+    return code;
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The k best rows so far for each query of a search. Nodes collect rows in it, and clients the nodes' results. */
+#ifndef CORE_STRUCTURES_TABLE_BEST_H
+#define CORE_STRUCTURES_TABLE_BEST_H
+
+#include "core/structures/table.h"
+
+#define TABLE_BEST_PADDING 32u /* `floor` may be read up to a multiple of this many queries. */
+
+struct table_match {
+    float score;
+    uint32_t id_bytes;
+    uint8_t *id;
+};
+
+struct table_best {
+    uint32_t queries, k;
+    uint32_t *count;           /* For each query, the number of its matches. */
+    struct table_match *match; /* For each query, k places: a heap with the lowest score first. */
+    /* For each query, the score to beat, or NaN while it has free places. So test with !(score <= floor). */
+    float *floor;
+    uint8_t *ids;
+};
+
+/** Returns false if memory runs out. Call table_best_free() in any case. */
+MUST_CHECK bool table_best_init(struct table_best *best, const struct table_format *format, uint32_t queries,
+                                uint32_t k);
+void table_best_free(struct table_best *best);
+
+/** Copies a valid id if its score is among the query's best. NaN counts as minus infinity. */
+void table_best_add(struct table_best *best, uint32_t query, float score, struct table_id id);
+
+/** Sorts the matches of each query, the best first. Nothing may be added afterwards. */
+void table_best_sort(struct table_best *best);
+
+#endif

@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** The requests TableSearch and TableScan. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "core/tables/score.h"
+#include "server/structures/dict_message.h"
+#include "server/structures/table/table_walk.h"
+
+#define SEARCH_BLOCKS 4096u  /* For one query. A request then takes some tens of milliseconds. */
+#define QUERIES_PER_READ 32u /* Scoring this many costs about as much as reading the rows. */
+#define SCAN_BLOCKS_MAX 256u
+
+static enum mcomp_status check_slice(const struct node *node, const Mcomp__V1__TableSlice *slice, struct err *err)
+{
+    if (!slice || slice->hash_first > slice->hash_last)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the request needs a slice with hash_first <= hash_last");
+    return dict_check_part(node, slice->part, err);
+}
+
+enum mcomp_status check_table_scan(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    return check_slice(node, request->full->table_scan->slice, err);
+}
+
+enum mcomp_status check_table_search(const struct node *node, const struct wire_request *request, struct err *err)
+{
+    const Mcomp__V1__TableSearch *search = request->full->table_search;
+    if (search->k == 0 || search->k > TABLE_K_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "a search finds 1 to %u rows", TABLE_K_MAX);
+    return check_slice(node, search->slice, err);
+}
+
+static bool must_wait(const struct node *node, const Mcomp__V1__TableSlice *slice, struct reply *reply)
+{
+    const struct structure_ref structure = structure_ref_from_part(node, slice->part);
+    return dict_reader_must_wait(node, &structure, reply);
+}
+
+/** The ids that were collected from one or more blocks. */
+struct id_list {
+    uint8_t *start, *end, *limit;
+    bool has_overflowed;
+};
+
+static void collect_ids(struct table_walk *walk, struct id_list *list)
+{
+    for (uint32_t i = 0; i < walk->count; i++) {
+        struct table_id id;
+        if (!table_walk_accepts(walk, i, &id))
+            continue;
+        list->has_overflowed |= id.bytes >= list->limit - list->end;
+        if (!list->has_overflowed)
+            list->end = table_put_id(&walk->format, list->end, id);
+    }
+}
+
+/* ---- TableScan ---- */
+
+static void scan_block(struct table_walk *walk)
+{
+    collect_ids(walk, walk->visitor.arg);
+}
+
+/** Collects the ids of as many blocks as fit. */
+static enum segment_outcome scan_slice(struct table_walk *walk, struct id_list *list, uint64_t *cursor)
+{
+    const struct table_format *format = &walk->format;
+    /* Ids take at most this part of a block. */
+    uint32_t longest = table_listed_bytes_max(format);
+    uint64_t bytes =
+        (uint64_t)DICT_BLOCK_BYTES * longest / (longest + table_row_bytes(format) + DICT_ENTRY_HEADER_BYTES);
+    uint64_t blocks = (uint64_t)(list->limit - list->start) / (bytes + 1);
+    enum segment_outcome outcome;
+    blocks = blocks < SCAN_BLOCKS_MAX ? blocks : SCAN_BLOCKS_MAX;
+    do { /* Rows that are added meanwhile may exceed that bound. */
+        list->end = list->start;
+        list->has_overflowed = false;
+        outcome = table_walk_run(walk, (uint32_t)blocks, (struct table_visitor){scan_block, NULL, list}, cursor);
+        blocks = (blocks + 1) / 2;
+    } while (outcome == SEGMENT_DONE && list->has_overflowed);
+    return outcome;
+}
+
+enum execute_result run_table_scan(const struct executor *executor, const struct wire_request *request,
+                                   struct reply *reply)
+{
+    const Mcomp__V1__TableSlice *slice = request->full->table_scan->slice;
+    Mcomp__V1__TableScanResult result = MCOMP__V1__TABLE_SCAN_RESULT__INIT;
+    struct err err;
+    if (must_wait(executor->node, slice, reply))
+        return EXECUTED_WAIT;
+    struct table_walk *walk = arena_alloc(executor->arena, sizeof *walk);
+    struct id_list list = {.start = arena_alloc(executor->arena, DICT_SCAN_REPLY_BYTES)};
+    if (!walk || !list.start)
+        return reply_fail_memory(executor->node, request, reply);
+    list.limit = list.start + DICT_SCAN_REPLY_BYTES;
+    enum segment_outcome outcome = table_walk_open(walk, executor, slice, &err);
+    if (outcome == SEGMENT_DONE)
+        outcome = scan_slice(walk, &list, &result.cursor);
+    if (outcome != SEGMENT_DONE)
+        return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+    result.ids = (ProtobufCBinaryData){(size_t)(list.end - list.start), list.start};
+    return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_TABLE_SCAN, &result);
+}
+
+/* ---- TableSearch ---- */
+
+struct search {
+    struct table_walk walk;
+    struct scorer scorer;
+    struct table_best best;
+    struct id_list ids; /* Of the current block, if rows have several segments. */
+    uint8_t id_bytes[DICT_BLOCK_BYTES], stored[TABLE_WIDTH_MAX * sizeof(float)];
+    float decoded[DICT_BLOCK_BYTES / sizeof(uint16_t)];
+};
+
+static void add_matches(struct search *search, uint32_t row, struct table_id id)
+{
+    const float *scores = search->scorer.scores + row * search->scorer.stride;
+    for (uint32_t query = 0; query < search->best.queries; query++)
+        if (!(scores[query] <= search->best.floor[query]))
+            table_best_add(&search->best, query, scores[query], id);
+}
+
+/** Drops the entries outside the slice. That costs a hash for each, but spares their scores. */
+static void filter_entries(struct table_walk *walk)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < walk->count; i++) {
+        struct table_id id;
+        if (table_walk_accepts(walk, i, &id)) {
+            walk->value[count] = walk->value[i];
+            walk->key_bytes[count++] = walk->key_bytes[i];
+        }
+    }
+    walk->count = count;
+}
+
+/** Scores the rows of one segment in place. Only those that score well are checked for being in the slice. */
+static void search_block(struct table_walk *walk)
+{
+    struct search *search = walk->visitor.arg;
+    const struct table_format *format = &walk->format;
+    uint32_t most = sizeof search->decoded / sizeof(float) / format->width;
+    most = most < SCORER_ROWS ? most : SCORER_ROWS;
+    if (walk->is_partial)
+        filter_entries(walk);
+    for (uint32_t first = 0, count; first < walk->count; first += count) {
+        const uint8_t *decoded[SCORER_ROWS];
+        count = walk->count - first < most ? walk->count - first : most;
+        for (uint32_t i = 0; format->weight_type != TABLE_FLOAT32 && i < count; i++) {
+            table_decode(format->weight_type, walk->value[first + i], format->width,
+                         search->decoded + i * format->width);
+            decoded[i] = (const uint8_t *)(search->decoded + i * format->width);
+        }
+        uint64_t hits =
+            format->weight_type == TABLE_FLOAT32
+                ? scorer_run(&search->scorer, walk->value + first, count, walk->count - first, &search->best)
+                : scorer_run(&search->scorer, decoded, count, 0, &search->best);
+        for (; hits; hits &= hits - 1) {
+            uint32_t row = (uint32_t)__builtin_ctzll(hits);
+            struct table_id id;
+            if (table_walk_accepts(walk, first + row, &id))
+                add_matches(search, row, id);
+        }
+    }
+}
+
+static void list_wide_rows(struct table_walk *walk)
+{
+    struct search *search = walk->visitor.arg;
+    search->ids =
+        (struct id_list){search->id_bytes, search->id_bytes, search->id_bytes + sizeof search->id_bytes, false};
+    collect_ids(walk, &search->ids);
+}
+
+/** Scores the rows that list_wide_rows() has found. Their segments are in other blocks. */
+static enum segment_outcome search_wide_rows(struct table_walk *walk)
+{
+    struct search *search = walk->visitor.arg;
+    const struct table_format *format = &walk->format;
+    struct table_part part = walk->part; /* The walk must notice a new layout itself. */
+    for (const uint8_t *at = search->ids.start; at < search->ids.end;) {
+        const struct table_id id = table_next_id(format, &at);
+        const uint8_t *row = (const uint8_t *)search->decoded;
+        bool found;
+        enum segment_outcome outcome =
+            table_read_row(walk->executor, &part, format, id, format->width * table_float_bytes(format), search->stored,
+                           &found, walk->err);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        if (!found)
+            continue;
+        table_decode(format->weight_type, search->stored, format->width, search->decoded);
+        if (scorer_run(&search->scorer, &row, 1, 0, &search->best))
+            add_matches(search, 0, id);
+    }
+    return SEGMENT_DONE;
+}
+
+/** Checks the queries against the table's format, and searches the slice. */
+static enum segment_outcome search_slice(struct search *search, const Mcomp__V1__TableSearch *message, uint64_t *cursor)
+{
+    struct table_walk *walk = &search->walk;
+    const struct table_format *format = &walk->format;
+    const table_float *queries = (const table_float *)message->queries.data;
+    size_t query_bytes = format->width * sizeof(float), count = message->queries.len / query_bytes;
+    if (message->queries.len % query_bytes || count == 0 || count > TABLE_QUERIES_MAX ||
+        count * message->k > table_results_max(format) || !table_is_finite(queries, count * format->width))
+        return table_fail(walk->err, MCOMP_INVALID_ARGUMENT,
+                          "a search has 1 to %u queries of %" PRIu32 " finite floats, and up to %" PRIu32 " results",
+                          TABLE_QUERIES_MAX, format->width, table_results_max(format));
+    if (!scorer_init(&search->scorer, format->width, queries, (uint32_t)count, message->cosine) ||
+        !table_best_init(&search->best, format, (uint32_t)count, message->k))
+        return table_fail(walk->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+    const struct table_visitor visitor = walk->part.dict.segments > 1
+                                             ? (struct table_visitor){list_wide_rows, search_wide_rows, search}
+                                             : (struct table_visitor){search_block, NULL, search};
+    return table_walk_run(walk, SEARCH_BLOCKS / (1 + (uint32_t)count / QUERIES_PER_READ), visitor, cursor);
+}
+
+/** Fills in the ids and scores, in memory of the arena. */
+static enum segment_outcome list_matches(struct search *search, Mcomp__V1__TableSearchResult *result)
+{
+    const struct executor *executor = search->walk.executor;
+    struct table_best *best = &search->best;
+    size_t count = (size_t)best->queries * best->count[0];
+    uint8_t *ids = arena_alloc(executor->arena, count * table_listed_bytes_max(&search->walk.format) + 1), *end = ids;
+    float *scores = arena_alloc(executor->arena, count * sizeof *scores + 1);
+    if (!ids || !scores)
+        return table_fail(search->walk.err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
+    table_best_sort(best);
+    for (size_t i = 0; i < count; i++) {
+        const struct table_match *match = &best->match[i / best->count[0] * best->k + i % best->count[0]];
+        end = table_put_id(&search->walk.format, end, (struct table_id){match->id, match->id_bytes});
+        scores[i] = match->score;
+    }
+    result->ids = (ProtobufCBinaryData){(size_t)(end - ids), ids};
+    result->scores = (ProtobufCBinaryData){count * sizeof *scores, (uint8_t *)scores};
+    return result->ids.len + result->scores.len <= executor->node->max_message
+               ? SEGMENT_DONE
+               : table_fail(search->walk.err, MCOMP_INVALID_ARGUMENT, "the ids exceed max_message: ask for fewer");
+}
+
+enum execute_result run_table_search(const struct executor *executor, const struct wire_request *request,
+                                     struct reply *reply)
+{
+    const Mcomp__V1__TableSearch *message = request->full->table_search;
+    Mcomp__V1__TableSearchResult result = MCOMP__V1__TABLE_SEARCH_RESULT__INIT;
+    struct err err;
+    if (must_wait(executor->node, message->slice, reply))
+        return EXECUTED_WAIT;
+    struct search *search = malloc(sizeof *search);
+    if (!search)
+        return reply_fail_memory(executor->node, request, reply);
+    search->scorer = (struct scorer){0};
+    search->best = (struct table_best){0};
+    enum segment_outcome outcome = table_walk_open(&search->walk, executor, message->slice, &err);
+    if (outcome == SEGMENT_DONE)
+        outcome = search_slice(search, message, &result.cursor);
+    if (outcome == SEGMENT_DONE)
+        outcome = list_matches(search, &result);
+    scorer_free(&search->scorer);
+    table_best_free(&search->best);
+    free(search);
+    return outcome == SEGMENT_DONE
+               ? dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_TABLE_SEARCH, &result)
+               : dict_reply_not_executed(executor->node, request, reply, outcome, &err);
+}
