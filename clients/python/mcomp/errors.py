@@ -64,6 +64,10 @@ class Error(Exception):
 
     #: Status of the protocol that the class stands for; an instance of :class:`Error` itself may have any other.
     status = Status.UNKNOWN
+    #: After a failed change of a table's rows: the distinct ids that were changed, that were not, and that may have been.
+    done_ids: Any = ()
+    not_done_ids: Any = ()
+    unknown_ids: Any = ()
 
     def __init__(self, text: str, *, node: int | None = None, spans: Sequence[Span] = ()) -> None:
         text = show_in_message(text)

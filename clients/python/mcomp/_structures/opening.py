@@ -8,7 +8,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from .._base import names
-from .._data import regions
+from .._data import region_requests, regions
 from .._data.lookup_request import send_look_up
 from .._data.driver import Steps
 from .._data.regions import RegionInfo
@@ -128,6 +128,9 @@ class Opener:
     def _find_region(self, name: str, parent: RegionInfo | None = None) -> Steps[RegionInfo]:
         """Returns a part's region, creating it if there is none. A later part has none until the dictionary's creator
         finishes."""
+        if name not in self.regions and parent is None and self.structure.must_exist:
+            yield from region_requests.check_visible(self.grid._options, name)
+            raise NotFound(f"there is no table {self.structure.name}")
         if name not in self.regions:
             try:
                 self.regions[name], self.expected_bytes[name] = yield from create_region(
@@ -154,6 +157,8 @@ class Opener:
             return found
         if "dict" in options:
             part_id, options = yield from self._plan_first(first)
+        if self.structure.must_exist and not part_id:
+            raise NotFound(f"there is no table {self.structure.name}")
         return (yield from self._send(first, part_id, options))
 
     def _plan_first(self, first: RegionInfo) -> Steps[tuple[int, dict[str, Any]]]:
@@ -208,7 +213,11 @@ class Opener:
         )
         try:
             found = yield from send_open(
-                self.grid, info, self.seen, part_id, {**fields, "full_name": self.structure.label}
+                self.grid,
+                info,
+                self.seen,
+                part_id,
+                self.structure.build_open({**fields, "full_name": self.structure.label}),
             )
         except REGION_GONE_ERRORS:
             yield from self._check_unchanged(info)
@@ -223,6 +232,7 @@ class Opener:
             raise DataLoss(
                 f"the region {info.name} holds other keys than the region directory says: restore the dictionary from a snapshot, or drop it"
             )
+        self.structure.check_part(found)
         return found
 
     def _check_unchanged(self, info: RegionInfo) -> Steps[None]:

@@ -158,6 +158,7 @@ class Structure:
     nodes = 1  # number of parts for a newly created structure
     original: Structure | None = None  # the handle of another Grid from which a transaction has copied this one
     is_compared = False  # compare_options() has run. It runs only once, since the structure may grow later
+    must_exist = False  # opening raises NotFound instead of creating the structure. Only for tables
     name_problem = ""  # the reason why each use of this handle is refused, or empty
 
     def __init__(
@@ -243,6 +244,13 @@ class Structure:
             if opened is not None:
                 return opened
             retries = yield from retries.pause(f"other programs keep moving, resizing or dropping {self.region}")
+
+    def build_open(self, fields: dict[str, Any]) -> dict[str, Any]:
+        """Returns the fields to send in an OpenPart, given those for a dictionary, queue or log."""
+        return fields
+
+    def check_part(self, found: Any) -> None:
+        """Checks the OpenPartResult of any part."""
 
     def check_state(self, found: Any) -> Any:
         """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of

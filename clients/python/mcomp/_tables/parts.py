@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Opens a table, and sends its read-only requests."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from typing import Any
+
+from .._base import names
+from .._base.units import Size
+from .._conn.ops import Question
+from .._data import region_requests
+from .._data.calls import Call, explain_old_server, result
+from .._data.driver import Steps
+from .._structures.batches import _RoundOp
+from .._structures.layout import Layout, PartLocation
+from .._structures.long_puts import get_max_message
+from .._structures.parts import Structure
+from ..errors import Error, FailedPrecondition, InvalidArgument
+from .description import Description, add_defaults
+
+REQUEST_BYTES = 1 << 20  # of the rows in one request or response
+ROUND_REQUESTS_MAX = 32
+SPREAD_NAME_MAX = 55  # the longest name that leaves room for the prefix of any part
+
+
+class TableParts(Structure):
+    """The regions of a table, which are those of a dictionary. Only the first open may create them."""
+
+    def __init__(self, grid: Any, name: str, fields: dict[str, Any], size: Size | None, nodes: int | None) -> None:
+        super().__init__(grid, "dict/", name, size, {})
+        count = grid.config.nodes
+        if nodes is not None and not 1 <= nodes <= count:
+            raise InvalidArgument(f"{name} cannot be on {nodes} nodes: the grid has {count}")
+        self.nodes = nodes or (count if len(names.encode(self.region)) - len("dict/") <= SPREAD_NAME_MAX else 1)
+        # Each handle checks the description itself, so the token keeps it from sharing another's open or layout.
+        self.options = {"dict": {"parts": self.nodes}, "table": os.urandom(16)}
+        self.must_exist, self.expected = "width" not in fields, fields
+        self.description = Description() if self.must_exist else add_defaults(self.name, fields)
+        self.new_share = 1.0  # of the rows in recent steps, which limits how many a node takes at once
+
+    @property
+    def spec(self) -> tuple[Any, ...]:
+        return self.region, self.options["table"]
+
+    def open(self) -> Steps[None]:
+        """Opens or creates the table."""
+        yield from self.get_layout()
+        self.must_exist = True
+
+    def drop(self) -> Steps[None]:
+        self.unshare_layout()
+        self.layout = None
+        yield from region_requests.drop_as(self.grid._options, self.region, "table")
+
+    def build_open(self, fields: dict[str, Any]) -> dict[str, Any]:
+        options = fields.pop("dict", None)
+        return {**fields, "table": {} if options is None else {"format": self.description._asdict(), "dict": options}}
+
+    def check_part(self, found: Any) -> None:
+        if not found.HasField("table"):
+            raise FailedPrecondition(f"{self.name} is not a table, or its node is older than mcomp 0.9")
+        description = Description.from_message(found.table)
+        difference = description.find_difference(self.expected)
+        if difference:
+            raise FailedPrecondition(f"the table {self.name} has {difference}")
+        self.description, self.expected = description, description._asdict()
+
+    def check_state(self, found: Any) -> Any:
+        return found.dict
+
+    def get_request_bytes(self, node: int) -> int:
+        """Returns how many bytes of rows and ids a request to this node may have."""
+        return min(REQUEST_BYTES, get_max_message(self.grid, node))
+
+    def forget_parts(self, layout: Layout, parts: Iterable[PartLocation]) -> None:
+        """Like forget(), for several parts."""
+        for part in parts:
+            self.forget(layout, part)
+
+    def ask(self, questions: list[Question], operation: str) -> Steps[list[Any]]:
+        """Sends requests at once. Returns their results, with None where a part has moved."""
+        results: list[Any] = [None] * len(questions)
+        call: Call[Any] = Call(
+            (), lambda engine, timeout: _RoundOp(engine, timeout, questions, results, ()).begin(), result
+        )
+        call.round = questions, results
+        try:
+            yield call.named(operation)
+        except Error as error:
+            self.unshare_layout()
+            self.layout = None  # the table may have left a node that is down
+            raise explain_old_server(error, error.node or 0, "tables") from None
+        return results

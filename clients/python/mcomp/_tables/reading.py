@@ -1,0 +1,199 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Gathers, searches and lists the rows of a table."""
+
+from __future__ import annotations
+
+import functools
+import operator
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from .._base import wire
+from .._conn.ops import Question
+from .._data.driver import Steps
+from .._data.retries import NO_RETRIES
+from .._structures.layout import HASHES, Layout, PartLocation, toggle_id
+from ..errors import Aborted, InvalidArgument, ProtocolError
+from .ids import DTYPES, TEXT, Array, Ids, route, unpack_ids
+from .parts import ROUND_REQUESTS_MAX, TableParts
+
+QUERIES_MAX, K_MAX, INTEGER_RESULTS_MAX = 256, 1000, 16384  # of one request
+METRICS = ("dot", "cosine")
+Search, SliceMessage = wire.MESSAGES["mcomp.v1.TableSearch"], wire.MESSAGES["mcomp.v1.TableSlice"]
+
+
+def convert_floats(given: Any, what: str, limit: float = np.inf) -> Array:
+    """Returns an array of float32. Raises InvalidArgument unless all magnitudes are below the limit."""
+    array = np.asarray(given)
+    if array.dtype != "<f4":
+        if array.dtype.kind not in "fiub":
+            raise TypeError(f"{what} are real numbers, not {array.dtype}")
+        with np.errstate(over="ignore"):
+            array = array.astype("<f4")
+    if not (np.isfinite(array) if limit == np.inf else np.abs(array) < limit).all():
+        raise InvalidArgument(f"{what} contain NaN, infinity or a number that is too large; nothing was changed")
+    return array
+
+
+# ---- gathering ----
+
+
+def _take_rows(rows: Array, found: Array, positions: Array, message: wire.Buffer) -> bool:
+    """Copies a TableGatherResult to its places."""
+    count = len(positions)
+    head, middle = b"\x0a" + wire.varint(count * rows.itemsize), b"\x12" + wire.varint(count)
+    end = len(head) + count * rows.itemsize
+    if len(message) != end + len(middle) + count or message[: len(head)] != head or message[end:-count] != middle:
+        result = wire.parse(wire.MESSAGES["mcomp.v1.TableGatherResult"], bytes(message))  # it has further fields
+        if len(result.rows) != count * rows.itemsize or len(result.found) != count:
+            raise wire.Malformed("the rows have the wrong length")
+        head, message = b"", result.rows + result.found
+    rows.put(positions, np.frombuffer(message, rows.dtype, count, len(head)), "clip")
+    found[positions] = np.frombuffer(message, "u1", count, len(message) - count)
+    return True
+
+
+def gather(table: TableParts, ids: Ids, with_state: bool = False) -> Steps[tuple[Array, Array]]:
+    """Returns the rows of these ids, and which of them are stored."""
+    floats = table.description.row_floats if with_state else table.description.width
+    out, found = np.empty((len(ids), floats), "<f4"), np.empty(len(ids), bool)
+    rows, suffix = out.view(f"V{4 * floats}").ravel(), b"\x10\x01" if with_state else b""
+    retries, left = NO_RETRIES, None
+    while len(ids):
+        layout = table.layout or (yield from table.get_layout())
+        questions, places, moved = [], [], []
+        for group in route(layout, table.grid.config.segment_size, ids, left, False):
+            count = max(1, table.get_request_bytes(group.node) // (rows.itemsize + 1 + ids.bytes_max))
+            for first in range(0, len(group.keys), count):
+                parts, field = group.pack(first, first + count)
+                places.append((parts, group.positions[first : first + count]))
+                parser = functools.partial(_take_rows, rows, found, places[-1][1])
+                questions.append(Question(group.node, wire.TABLE_GATHER, field + suffix, 0, parser))
+        rounds = -(-len(questions) // ROUND_REQUESTS_MAX)
+        for number in range(rounds):  # each round has requests for all nodes
+            results = yield from table.ask(questions[number::rounds], "table_gather")
+            moved += [place for place, result in zip(places[number::rounds], results) if result is None]
+        if not moved:
+            break
+        table.forget_parts(layout, [part for parts, _ in moved for part in parts])
+        left = np.concatenate([positions for _, positions in moved])
+        retries = yield from retries.pause(f"a part of {table.name} keeps moving")
+    return out.reshape(*ids.shape, floats), found.reshape(ids.shape)
+
+
+# ---- visiting all rows ----
+
+
+class _Slice(NamedTuple):
+    first: int
+    last: int
+    cursor: int = 0
+
+
+class Walk:
+    """Visits each hash range with a cursor of its own, so that no row is seen twice while the table grows."""
+
+    def __init__(self, table: TableParts, kind: int, body: bytes = b"") -> None:
+        self.table, self.kind, self.body = table, kind, body
+        self.slices = [_Slice(0, HASHES - 1)]
+        self.seed: int | None = None  # the table's id, once there is a result
+
+    def _cut_slices(self, layout: Layout) -> list[tuple[_Slice, PartLocation]]:
+        cut = []
+        for first, last, cursor in self.slices:
+            while first <= last:
+                part = layout.part_at(first)
+                cut.append((_Slice(first, min(last, part.last), cursor), part))
+                first = part.last + 1
+        return cut
+
+    def _build_question(self, one: _Slice, part: PartLocation) -> Question:
+        rest = SliceMessage(hash_first=one.first, hash_last=one.last, cursor=one.cursor).SerializeToString()
+        node = part.address // self.table.grid.config.segment_size
+        return Question(node, self.kind, wire.field(b"\x0a", part.field + rest) + self.body, 0)
+
+    def advance(self) -> Steps[list[Any]]:
+        """Returns the next results. There are more as long as `slices` is not empty."""
+        table, retries = self.table, NO_RETRIES
+        while True:
+            layout = table.layout or (yield from table.get_layout())
+            seed, cut = toggle_id(layout.parts[0].id, layout.parts[0].info), self._cut_slices(layout)
+            if self.seed not in (None, seed):
+                raise Aborted(f"the table {table.name} was replaced during the call: try again")
+            now, self.slices = cut[:ROUND_REQUESTS_MAX], [one for one, _ in cut]
+            results = yield from table.ask(
+                [self._build_question(*pair) for pair in now],
+                "table_search" if self.kind == wire.TABLE_SEARCH else "table_scan",
+            )
+            del self.slices[: len(now)]
+            for (one, part), result in zip(now, results):
+                if result is None:
+                    table.forget(layout, part)
+                if result is None or result.cursor:
+                    self.slices.append(one if result is None else one._replace(cursor=result.cursor))
+            results = [result for result in results if result is not None]
+            if results:
+                self.seed = seed
+                return results
+            retries = yield from retries.pause(f"a part of {table.name} keeps moving")
+
+
+class Export:
+    """Reads all rows in batches."""
+
+    def __init__(self, table: TableParts, batch_size: int, with_state: bool) -> None:
+        if operator.index(batch_size) < 1:
+            raise InvalidArgument(f"batch_size is {batch_size}: use 1 or more")
+        self.table, self.batch_size, self.with_state = table, batch_size, with_state
+        self.walk, self.ids = Walk(table, wire.TABLE_SCAN), np.empty(0, DTYPES[table.description.id_type])
+
+    def read_batch(self) -> Steps[tuple[Array, Array] | None]:
+        """Returns ids and their rows, or None at the end."""
+        id_type = self.table.description.id_type
+        while self.walk.slices or len(self.ids):
+            while self.walk.slices and len(self.ids) < self.batch_size:
+                results = yield from self.walk.advance()
+                self.ids = np.concatenate([self.ids, *(unpack_ids(id_type, result.ids) for result in results)])
+            ids, self.ids = self.ids[: self.batch_size], self.ids[self.batch_size :]
+            rows, found = yield from gather(self.table, Ids(id_type, ids), self.with_state)
+            if found.any():
+                return ids[found], rows[found]
+        return None
+
+
+def _search_group(table: TableParts, queries: Array, k: int, is_cosine: bool) -> Steps[tuple[Array, Array]]:
+    id_type, count = table.description.id_type, len(queries)
+    walk = Walk(table, wire.TABLE_SEARCH, Search(queries=queries.tobytes(), k=k, cosine=is_cosine).SerializeToString())
+    all_ids, all_scores = [], []
+    while walk.slices:
+        for result in (yield from walk.advance()):
+            ids = unpack_ids(id_type, result.ids)
+            if len(ids) % count or len(result.scores) != 4 * len(ids):
+                raise ProtocolError("a search result has the wrong length")
+            all_ids.append(ids.reshape(count, len(ids) // count))
+            all_scores.append(np.frombuffer(result.scores, "<f4").reshape(all_ids[-1].shape))
+        scores = np.concatenate(all_scores, 1)
+        best = np.arange(count)[:, None], np.argsort(-scores, 1)[:, :k]
+        all_ids, all_scores = [np.concatenate(all_ids, 1)[best]], [scores[best]]
+    return all_ids[0], all_scores[0]
+
+
+def search(table: TableParts, given: Any, k: int, metric: str) -> Steps[tuple[Array, Array]]:
+    """Returns the ids and scores of the best rows for each query."""
+    width, id_type, queries = table.description.width, table.description.id_type, convert_floats(given, "the queries")
+    if queries.shape[-1:] != (width,):
+        raise InvalidArgument(f"the queries have the shape {queries.shape}, but each must have {width} numbers")
+    if not 1 <= operator.index(k) <= K_MAX:
+        raise InvalidArgument(f"k is {k}: use 1 to {K_MAX}")
+    if metric not in METRICS:
+        raise InvalidArgument(f"the metric is {metric!r}: use 'dot' or 'cosine'")
+    rows, found = queries.reshape(-1, width), []
+    fitting = min(table.get_request_bytes(node) for node in range(table.grid.config.nodes)) // (4 * width)
+    count = max(1, min(QUERIES_MAX, (K_MAX if id_type == TEXT else INTEGER_RESULTS_MAX) // k, fitting))
+    for first in range(0, len(rows), count):
+        found.append((yield from _search_group(table, rows[first : first + count], int(k), metric == "cosine")))
+    found = found or [(np.empty((0, k), DTYPES[id_type]), np.empty((0, k), "<f4"))]
+    columns = min(ids.shape[1] for ids, _ in found)  # they differ if rows came or went meanwhile
+    ids, scores = (np.concatenate([pair[index][:, :columns] for pair in found]) for index in (0, 1))
+    return ids.reshape(*queries.shape[:-1], columns), scores.reshape(*queries.shape[:-1], columns)

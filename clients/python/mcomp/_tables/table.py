@@ -1,0 +1,232 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The blocking and the asyncio interface of tables."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
+from typing import Any, TypeVar
+
+from .._base.units import Duration
+from .._data.driver import Steps
+from . import reading
+from .changing import ADD, ASSIGN, LOAD, REMOVE, Change, step_change
+from .description import ID_TYPES, WEIGHT_TYPES, Optimizer
+from .ids import Array, Ids
+from .parts import TableParts
+
+T = TypeVar("T")
+Batch = tuple[Any, Any]  # ids and rows
+BATCH_ROWS = 16384
+
+
+def _check_index(ids: Any) -> Any:
+    if isinstance(ids, (tuple, slice)):
+        raise TypeError("a table is indexed by an id, or by a list or array of ids")
+    return ids
+
+
+class _TableBase:
+    def __init__(self, parts: TableParts, optimizer: Optimizer | None) -> None:
+        self._parts = parts
+        description = parts.description
+        #: The table's name.
+        self.name = parts.name
+        #: The number of weights in a row.
+        self.width = description.width
+        #: "int64", "uint64" or "str".
+        self.id_type = ID_TYPES[description.id_type - 1]
+        #: How the weights are stored: "float32", "float16" or "bfloat16".
+        self.dtype = WEIGHT_TYPES[description.weight_type - 1]
+        #: The optimizer, or None. Its ``lr`` is this handle's default.
+        self.optimizer = optimizer or description.get_optimizer()
+
+    def __repr__(self) -> str:
+        return f"<mcomp table {self.name!r}: width {self.width}, {self.id_type} ids, optimizer {self.optimizer}>"
+
+    def __bool__(self) -> bool:
+        return True
+
+    def _gather(self, ids: Any) -> Steps[tuple[Array, Array]]:
+        return reading.gather(self._parts, Ids(self._parts.description.id_type, ids))
+
+    def _step(self, ids: Any, gradients: Any, lr: float | None, number: int | None) -> Steps[int]:
+        default = self.optimizer.lr if self.optimizer else 0.0
+        return step_change(self._parts, ids, gradients, default if lr is None else lr, number).run()
+
+
+class Table(_TableBase):
+    """Rows of weights by id. Returned by :meth:`Grid.table`.
+
+    ``ids`` is one id, or a list or array of any shape. Rows are float32 arrays of that shape plus (width,). Each row
+    is read or changed atomically, but a call is not atomic as a whole. If a change fails midway, the error's
+    ``done_ids``, ``not_done_ids`` and ``unknown_ids`` tell what became of each id. A timeout starts again whenever a
+    request succeeds.
+    """
+
+    __iter__ = None  # otherwise Python would try each integer, forever
+
+    def _run(self, steps: Steps[T], timeout: Duration | None) -> T:
+        return self._parts.grid._steps(steps, timeout)  # type: ignore[no-any-return]
+
+    def get(self, ids: Any, *, timeout: Duration | None = None) -> Array:
+        """Return the rows, like ``table[ids]``. A missing row has its initial weights, and is not stored."""
+        return self._run(self._gather(ids), timeout)[0]
+
+    def lookup(self, ids: Any, *, timeout: Duration | None = None) -> tuple[Array, Array]:
+        """Like :meth:`get`, but also return an array that is true for the rows that are stored."""
+        return self._run(self._gather(ids), timeout)
+
+    def step(
+        self,
+        ids: Any,
+        gradients: Any,
+        *,
+        lr: float | None = None,
+        number: int | None = None,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Apply the optimizer once to each row, creating it if needed. The gradients of a repeated id are summed first.
+
+        ``lr``: the learning rate for this call.
+        ``number``: for Adam, the global step number from 1, in place of each row's own count.
+        """
+        self._run(self._step(ids, gradients, lr, number), timeout)
+
+    def add_at(self, ids: Any, values: Any, *, timeout: Duration | None = None) -> None:
+        """Add to the weights, once for each occurrence of an id. ``values`` may also be one row or one number."""
+        self._run(Change(self._parts, ADD, ids, values).run(), timeout)
+
+    def put(self, ids: Any, rows: Any, *, timeout: Duration | None = None) -> None:
+        """Set the weights, like ``table[ids] = rows``. The optimizer's state stays. The last of a repeated id counts."""
+        self._run(Change(self._parts, ASSIGN, ids, rows).run(), timeout)
+
+    def remove(self, ids: Any, *, timeout: Duration | None = None) -> int:
+        """Delete rows with their state, like ``del table[ids]``. Return how many were stored."""
+        return self._run(Change(self._parts, REMOVE, ids).run(), timeout)
+
+    def top_k(
+        self, queries: Any, k: int, *, metric: str = "dot", timeout: Duration | None = None
+    ) -> tuple[Array, Array]:
+        """Return the ids and scores of the ``k`` best stored rows for each query, the best first. The search is exact.
+
+        ``k``: up to 1000. The results are shorter if the table has fewer rows.
+        ``metric``: "dot" or "cosine".
+        """
+        return self._run(reading.search(self._parts, queries, k, metric), timeout)
+
+    def export(
+        self, batch_size: int = BATCH_ROWS, *, state: bool = False, timeout: Duration | None = None
+    ) -> Iterator[tuple[Array, Array]]:
+        """Yield all rows as (ids, rows), in no particular order. A row that exists throughout appears exactly once.
+
+        ``state``: each row has the optimizer's state after its weights.
+        """
+        export = reading.Export(self._parts, batch_size, state)
+        while (batch := self._run(export.read_batch(), timeout)) is not None:
+            yield batch
+
+    def load(self, batches: Iterable[Batch], *, state: bool = False, timeout: Duration | None = None) -> None:
+        """Store batches of (ids, rows), such as those of :meth:`export` with the same ``state``."""
+        for ids, rows in batches:
+            self._run(Change(self._parts, LOAD if state else ASSIGN, ids, rows).run(), timeout)
+
+    def count(self, *, timeout: Duration | None = None) -> int:
+        """Return the number of stored rows, like ``len(table)``."""
+        return int(self._run(self._parts.read_state(), timeout).entries)
+
+    def drop(self, *, timeout: Duration | None = None) -> None:
+        """Delete the table. Its handles then raise :class:`NotFound`."""
+        self._run(self._parts.drop(), timeout)
+
+    def __getitem__(self, ids: Any) -> Array:
+        return self.get(_check_index(ids))
+
+    def __setitem__(self, ids: Any, rows: Any) -> None:
+        self.put(_check_index(ids), rows)
+
+    def __delitem__(self, ids: Any) -> None:
+        self.remove(_check_index(ids))
+
+    def __contains__(self, one_id: Any) -> bool:
+        return bool(self.lookup([one_id])[1].item())
+
+    def __len__(self) -> int:
+        return self.count()
+
+
+class AsyncTable(_TableBase):
+    """Like :class:`mcomp.Table`, for asyncio. Leave a call's arrays unchanged until it returns. After a change was
+    cancelled, some of its rows may have been changed."""
+
+    async def _run(self, steps: Steps[T], timeout: Duration | None) -> T:
+        return await self._parts.grid._steps(steps, timeout)  # type: ignore[no-any-return]
+
+    async def get(self, ids: Any, *, timeout: Duration | None = None) -> Array:
+        """Like :meth:`mcomp.Table.get`."""
+        return (await self._run(self._gather(ids), timeout))[0]
+
+    async def lookup(self, ids: Any, *, timeout: Duration | None = None) -> tuple[Array, Array]:
+        """Like :meth:`mcomp.Table.lookup`."""
+        return await self._run(self._gather(ids), timeout)
+
+    async def step(
+        self,
+        ids: Any,
+        gradients: Any,
+        *,
+        lr: float | None = None,
+        number: int | None = None,
+        timeout: Duration | None = None,
+    ) -> None:
+        """Like :meth:`mcomp.Table.step`."""
+        await self._run(self._step(ids, gradients, lr, number), timeout)
+
+    async def add_at(self, ids: Any, values: Any, *, timeout: Duration | None = None) -> None:
+        """Like :meth:`mcomp.Table.add_at`."""
+        await self._run(Change(self._parts, ADD, ids, values).run(), timeout)
+
+    async def put(self, ids: Any, rows: Any, *, timeout: Duration | None = None) -> None:
+        """Like :meth:`mcomp.Table.put`."""
+        await self._run(Change(self._parts, ASSIGN, ids, rows).run(), timeout)
+
+    async def remove(self, ids: Any, *, timeout: Duration | None = None) -> int:
+        """Like :meth:`mcomp.Table.remove`."""
+        return await self._run(Change(self._parts, REMOVE, ids).run(), timeout)
+
+    async def top_k(
+        self, queries: Any, k: int, *, metric: str = "dot", timeout: Duration | None = None
+    ) -> tuple[Array, Array]:
+        """Like :meth:`mcomp.Table.top_k`."""
+        return await self._run(reading.search(self._parts, queries, k, metric), timeout)
+
+    async def export(
+        self, batch_size: int = BATCH_ROWS, *, state: bool = False, timeout: Duration | None = None
+    ) -> AsyncIterator[tuple[Array, Array]]:
+        """Like :meth:`mcomp.Table.export`, for ``async for``."""
+        export = reading.Export(self._parts, batch_size, state)
+        while (batch := await self._run(export.read_batch(), timeout)) is not None:
+            yield batch
+
+    async def load(
+        self, batches: Iterable[Batch] | AsyncIterable[Batch], *, state: bool = False, timeout: Duration | None = None
+    ) -> None:
+        """Like :meth:`mcomp.Table.load`."""
+        if isinstance(batches, AsyncIterable):
+            async for batch in batches:
+                await self.load([batch], state=state, timeout=timeout)
+        else:
+            for ids, rows in batches:
+                await self._run(Change(self._parts, LOAD if state else ASSIGN, ids, rows).run(), timeout)
+
+    async def count(self, *, timeout: Duration | None = None) -> int:
+        """Like :meth:`mcomp.Table.count`."""
+        return int((await self._run(self._parts.read_state(), timeout)).entries)
+
+    async def drop(self, *, timeout: Duration | None = None) -> None:
+        """Like :meth:`mcomp.Table.drop`."""
+        await self._run(self._parts.drop(), timeout)
+
+    async def __getitem__(self, ids: Any) -> Array:
+        return await self.get(_check_index(ids))
+
+    __iter__ = None
