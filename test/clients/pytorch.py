@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Arrays with the real PyTorch, and the example that trains with it. Unless this Python has PyTorch, the test restarts
+"""Arrays and tables with the real PyTorch, and the example that trains with it. Unless this Python has PyTorch, the test restarts
 in a cached virtual environment, which takes 6 GiB."""
 
 import importlib.util
@@ -40,6 +40,8 @@ from lib.python_client import mcomp  # noqa: E402
 from lib.snapshots import status  # noqa: E402
 from lib.waiting import PATIENCE_S, wait_until  # noqa: E402
 
+Embedding = importlib.import_module("mcomp.torch").Embedding
+
 
 class Rows(torch.utils.data.Dataset):
     def __init__(self, array):
@@ -55,7 +57,7 @@ class Rows(torch.utils.data.Dataset):
 class PyTorch(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.real = cls.enterClassContext(Grid(nodes=2, snapd=True, snapshot='interval = "200ms"'))
+        cls.real = cls.enterClassContext(Grid(nodes=2, segment_size="8MiB", snapd=True, snapshot='interval = "200ms"'))
         cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
         cls.expected = torch.arange(200.0).reshape(50, 4)
         cls.array = cls.grid.create_region("a", shape=(50, 4), dtype="f4").array()
@@ -92,6 +94,30 @@ class PyTorch(unittest.TestCase):
         self.assertRaisesRegex(TypeError, "no data", torch.save, self.array, io.BytesIO())
         torch.save({"a": torch.tensor(self.array)}, file := io.BytesIO())
         torch.testing.assert_close(torch.load(io.BytesIO(file.getvalue()))["a"], self.expected)
+
+    def test_tables_match_the_optimizers_of_pytorch(self):
+        seed = int(os.environ.get("MCOMP_TEST_SEED") or torch.seed())
+        torch.manual_seed(seed)
+        for optimizer, theirs in (
+            (mcomp.SGD(0.1), torch.optim.SGD),
+            (mcomp.Adagrad(0.1), torch.optim.Adagrad),
+            (mcomp.Adam(0.1), torch.optim.SparseAdam),
+        ):
+            table = self.grid.table("embedding", 9, optimizer=optimizer)
+            ours = Embedding(table)
+            local = torch.nn.Embedding.from_pretrained(torch.tensor(table[np.arange(50)]), freeze=False, sparse=True)
+            stepper = theirs(local.parameters(), lr=0.1)
+            for number in range(1, 51):
+                ids, factors = torch.randint(50, (2, 4, 5)), torch.randint(-64, 64, (2, 4, 5, 9)) / 64
+                for module in (ours, local):
+                    sum((module(ids[half]).mul_(factors[half])).sum() for half in range(2)).backward()
+                stepper.param_groups[0]["lr"] = rate = 0.1 / number**0.5
+                stepper.step()
+                stepper.zero_grad()
+                ours.step(lr=rate, number=number)
+            with torch.no_grad():
+                torch.testing.assert_close(ours(torch.arange(50)), local.weight, msg=f"{optimizer}, seed {seed}")
+            table.drop()
 
     def train(self, epochs):
         """Runs the example, and returns its output."""

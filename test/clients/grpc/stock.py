@@ -25,6 +25,7 @@ from lib import case
 from lib.certificates import Authority
 from lib.gateway import SERVICE, Status, api
 from lib.grid import Grid, program
+from lib.python_client import mcomp
 from lib.snapshots import late
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -35,6 +36,12 @@ class CallError(Exception):
     def __init__(self, code, outcome, text):
         super().__init__(code, outcome, text)
         self.code, self.outcome, self.text = code, outcome, text
+
+
+def create_table(config):
+    """gRPC only reads tables."""
+    with mcomp.Grid(config, timeout=PATIENCE_S) as client:
+        client.table("items", 2)[[1, -2]] = [[1, 0], [0.5, 2]]
 
 
 class Driver:
@@ -89,12 +96,14 @@ class EveryMethod:
     def test_without_tls(self):
         command = self.build()["driver"]
         with dev_grid() as address:
+            create_table(f"mcomp://{address}")
             self.call_every_method([*command, address])
 
     def test_with_tls(self):
         command = self.build()["driver"]
         with Grid(nodes=2, segment_size="32MiB", snapd=True, tls=True) as grid:
             files = grid.authorities[grid.name].certificate("admin-test")
+            create_table(grid.config)
             self.call_every_method(
                 [*command, f"127.0.0.1:{grid.port(1)}", f"{grid.name}.mcomp", files.ca, files.cert, files.key]
             )
@@ -108,6 +117,7 @@ class EveryMethod:
                 self.check_jobs,
                 self.check_failed_jobs,
                 self.check_logs,
+                self.check_tables,
                 self.check_transactions,
                 self.check_locks,
                 self.check_snapshots,
@@ -192,6 +202,10 @@ class EveryMethod:
     def check_logs(self, grid):
         self.assertEqual([grid.AppendLog(log="events", value={"text": text}).number for text in "ab"], [1, 2])
         self.assertEqual([entry.value.text for entry in grid.ReadLog(log="events", after=1).entries], ["b"])
+
+    def check_tables(self, grid):
+        self.assertEqual(grid.GetRows(table="items", ids=[-2, 3]).weights, [0.5, 2, 0, 0])
+        self.assertEqual(grid.SearchRows(table="items", query=[0, 1], limit=1).ids, [-2])
 
     def check_transactions(self, grid):
         transfer = [

@@ -38,6 +38,7 @@ FEATURES = {
     "job_keys": "0.4",
     "added_node": "0.4",
     "long_names": "0.6",
+    "tables": "0.9",
 }
 LARGE_FEATURES = {"split_dictionaries": "0.4", "long_values": "0.6", "large_directory": "0.6"}
 

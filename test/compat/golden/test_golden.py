@@ -11,7 +11,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from fingerprint import fingerprint
+from fingerprint import fingerprint, fingerprint_table
 from frozen_grid import FrozenGrid, archive_of, is_at_least
 
 from lib import case, releases
@@ -93,6 +93,9 @@ class Reader:
             found.append([job.number, fingerprint(job.data)])
             job.done()
         return found
+
+    def tables(self, name: str, _: object) -> object:
+        return fingerprint_table(self.client.table(name))
 
     def logs(self, name: str, _: object) -> object:
         return [[entry.number, fingerprint(entry.data)] for entry in self.client.log(name).read(wait=0)]

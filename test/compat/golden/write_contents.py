@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import mcomp
-from fingerprint import fingerprint
+from fingerprint import fingerprint, fingerprint_table
 
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -143,6 +143,19 @@ class Writer:
             first = log.state().first
             assert (first > 1) == (name == "wrapped")
             self.contents["logs"][name] = [entry for entry in entries if entry[0] >= first]
+
+    def tables(self) -> None:
+        for name, width, options in (
+            ("adam", 400, {"optimizer": mcomp.Adam(0.1), "ids": str}),  # a row has two segments
+            ("adagrad", 3, {"optimizer": mcomp.Adagrad(0.1, rowwise=True), "ids": "uint64"}),
+            ("served", 5, {"dtype": "bfloat16"}),
+        ):
+            table = self.grid.table(name, width, nodes=1, **options)
+            ids = [f"größe {one}" if table.id_type == "str" else one for one in range(self.stage, self.stage + 4)]
+            values = [[(row + column) / 7 for column in range(width)] for row in range(3)]
+            (table.step if table.optimizer else table.put)(ids[:3], values)
+            del table[ids[0]]
+            self.contents["tables"][name] = fingerprint_table(table)
 
     def long_names(self) -> None:
         for name in LONG_NAME, "ana@example.org":

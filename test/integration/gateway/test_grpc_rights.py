@@ -4,13 +4,16 @@
 
 import hashlib
 import json
+import os
 import pathlib
 import re
 import signal
+from unittest import mock
 
 from lib import case
 from lib.gateway import SERVICE, Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
+from lib.python_client import mcomp
 from lib.snapshots import Exchange, take
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -24,6 +27,7 @@ USERS = {
 }
 OPEN_TO_ALL = {"GetGrid"}  # tells no more than the response to Hello
 READ_ONLY = {"Read", "Get", "Scan", "GetJob", "ListJobs", "ReadLog", "WatchLock", "DescribeResource", *OPEN_TO_ALL}
+READ_ONLY |= {"GetRows", "SearchRows"}
 
 
 def requests(address, job_token, lock_token):
@@ -69,6 +73,8 @@ def requests(address, job_token, lock_token):
         "DeleteFailedJobs": [{"queue": "q"}],
         "AppendLog": [{"log": "l", "value": VALUE}, {"log": "new", "value": VALUE}],
         "ReadLog": [{"log": "l"}],
+        "GetRows": [{"table": "t", "ids": [1, 2]}],
+        "SearchRows": [{"table": "t", "query": [1], "limit": 1}],
         "Transact": [
             *({"operations": some} for some in operations),
             {"operations": operations[1], "idempotency_key": api.IdempotencyKey(dictionary="d", key="once")},
@@ -133,6 +139,8 @@ class RightsCase(GatewayCase):
             admin.RetryJob(job_token=tokens[0])
             lock_token = admin.AcquireLock(lock="r+64").lock_token
             admin.ReleaseLock(lock_token=lock_token)  # the end of its lease would change the grid during a test
+        with mock.patch.dict(os.environ, cls.grid.become), mcomp.Grid(cls.grid.config, timeout=PATIENCE_S) as client:
+            client.table("t", 1, size=MIB + 4096, nodes=1)[1] = 1
         cls.requests = requests(cls.address, tokens[1], lock_token)
         assert take(cls.grid)["status"] == "OK"
 

@@ -48,6 +48,7 @@ WORD = {"address": FAR, "length": 8}
 DATA = {"address": FAR, "data": b"12345678"}
 NUMBERS = {"operation": 1, "type": 4, "length": 8}
 PART = {"address": FAR, "length": 1 << 18}
+TABLE_IDS = {"parts": [{**PART, "id": 1}], "counts": [1], "ids": b"12345678"}
 NAME = {"session": 0, "lane": 0, "generation": 1 << 60, "sequence": 1}
 PARTICIPANTS = [{"node": 0, "id": NAME}]
 # For each operation of mcomp.proto: a request to node 0, and the users who may send it.
@@ -84,6 +85,10 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "job_wait": ({"part": PART}, READERS),
     "job_select": ({"parts": [PART]}, WRITERS),
     "log_read": ({"part": PART}, READERS),
+    "table_gather": ({"ids": TABLE_IDS}, READERS),
+    "table_step": ({"change": {"ids": TABLE_IDS, "operation": 5}}, WRITERS),
+    "table_search": ({"slice": {"part": {**PART, "id": 1}}, "queries": bytes(4), "k": 1}, READERS),
+    "table_scan": ({"slice": {"part": {**PART, "id": 1}}}, READERS),
     "execute_steps": ({"items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}}, WRITERS),
     "prepare_steps": (
         {"id": NAME, "items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}, "participants": PARTICIPANTS},
@@ -106,6 +111,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "new_region_epoch": ({}, WRITERS | {"clerk"}),
     # there is no such node
     "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),
+    "create_table": ({"name": "dict/x", "created_ns": 1, "structure": True, "length": 1 << 40}, WRITERS | {"clerk"}),
     "grow_region": ({"region": {"name": "x"}, "length": 1}, WRITERS | {"clerk"}),
     "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
     "look_up": ({"name": "x"}, READERS | {"clerk"}),
@@ -505,6 +511,7 @@ class Rights(unittest.TestCase):
             "certificate_end_s",
             "ca_end_s",
             "node_count",
+            "has_tables",
         }
         self.assertEqual(
             {name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set()

@@ -51,6 +51,7 @@ def rows():
     yield from dict_rows()
     yield from job_rows()
     yield from log_rows()
+    yield from table_rows()
 
 
 def data_rows():
@@ -345,6 +346,21 @@ def log_rows():
     yield "log_append_integer", append(integer="-1"), PRECONDITION
     yield "log_read", {"id": 33, "logRead": {"part": part}}, PRECONDITION
     yield "log_read_wait", {"id": 33, "logRead": {"part": part, "after": BIG, "waitMs": 60000, "most": 100}}, PRECONDITION
+
+
+def table_rows():
+    part = {"address": 4096, "length": 8192, "id": MAX64}
+    ids, one = {"parts": [part], "counts": [1], "ids": b(b"12345678")}, b(b"\0\0\x80\x3f")
+    piece = {"part": part, "hashFirst": 1, "hashLast": 4294967295, "cursor": "7"}
+    described = {"width": 1, "idType": "ID_TYPE_TEXT", "weightType": "WEIGHT_TYPE_FLOAT32", "optimizer": "OPTIMIZER_ADAM", "seed": MAX64,
+                 "scale": 0.5, "learningRate": 0.25, "epsilon": 0.125, "beta1": 0.5, "beta2": 0.75}
+    change = {"ids": ids, "operation": "OPERATION_OPTIMIZE", "learningRate": 0.5, "stepNumber": BIG, "values": one}
+    yield "create_table", {"id": 35, "createTable": {"name": "dict/users", "structure": True, "parts": 2, "createdNs": BIG}}, None
+    yield "open_part_table", {"id": 35, "openPart": {"part": part, "table": {"format": described, "dict": {"parts": 2}}}}, None
+    yield "table_gather", {"id": 35, "tableGather": {"ids": ids, "withState": True}}, None
+    yield "table_step", {"id": 35, "tableStep": {"id": TXN, "change": change}}, None
+    yield "table_search", {"id": 35, "tableSearch": {"slice": piece, "queries": one, "k": 10, "cosine": True}}, None
+    yield "table_scan", {"id": 35, "tableScan": {"slice": piece}}, None
 
 
 def cases(mcomp):

@@ -87,6 +87,7 @@ def rows():
     yield from dict_rows()
     yield from job_rows()
     yield from log_rows()
+    yield from table_rows()
     yield from status_rows()
 
 
@@ -134,6 +135,13 @@ def log_rows():
     yield "log_read_result", {"id": 33, "status": "STATUS_OK", "logRead": {"next": BIG, "entries": [
         {"number": "7", "timeMs": "1700000000000", "value": {"text": b(b"hi")}}, {"number": "8", "timeMs": "1700000000000", "value": {"integer": "0"}}]}}
     yield "log_read_result_none", {"id": 33, "status": "STATUS_OK", "logRead": {"next": "1"}}
+
+
+def table_rows():
+    head, ids, one = {"id": 35, "status": "STATUS_OK"}, b(b"12345678"), b(b"\0\0\x80\x3f")
+    yield "table_gather_result", {**head, "tableGather": {"rows": one, "found": b(b"\1")}}
+    yield "table_search_result", {**head, "tableSearch": {"ids": ids, "scores": one, "cursor": BIG}}
+    yield "table_scan_result", {**head, "tableScan": {"ids": ids, "cursor": BIG}}
 
 
 def dict_rows():

@@ -1,0 +1,46 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""The gRPC methods on tables."""
+
+from lib import case
+from lib.gateway import Client, GatewayCase, Status
+from lib.grid import Grid
+from lib.python_client import mcomp
+from lib.waiting import PATIENCE_S
+
+
+class Tables(GatewayCase):
+    def test_rows_are_read_and_searched(self) -> None:
+        real = self.enterContext(Grid(nodes=2, segment_size="32MiB"))
+        client, grid = (
+            self.enterContext(Client(real, 0)),
+            self.enterContext(mcomp.Grid(real.config, timeout=PATIENCE_S)),
+        )
+        self.assert_refused(Status.NOT_FOUND, "no such table", client.GetRows, table="t", ids=[1])
+        table = grid.table("t", 2)
+        table[[-1, 2]] = [[1, 0], [4, 3]]
+        rows = client.GetRows(table="t", ids=[2, 7, -1])
+        self.assertEqual((rows.width, rows.weights, rows.found), (2, [4, 3, 0, 0, 1, 0], [True, False, True]))
+        best = client.SearchRows(table="t", query=[1, 0], limit=5)
+        self.assertEqual((best.ids, best.scores), ([2, -1], [4, 1]))
+        self.assertEqual(client.SearchRows(table="t", query=[1, 0], limit=1, cosine=True).ids, [-1])
+        self.assert_refused(Status.INVALID_ARGUMENT, "use ids", client.GetRows, table="t", text_ids=["a"])
+        for query, limit in (([1], 1), ([1, float("nan")], 1), ([1, 0], 0), ([1, 0], -1)):
+            self.assert_refused(
+                Status.INVALID_ARGUMENT, "query|1000|limit", client.SearchRows, table="t", query=query, limit=limit
+            )
+        self.assert_refused(Status.FAILED_PRECONDITION, "table", client.Get, dictionary="t", key="k")
+
+        for width in (3, 1):  # the gateway's handle is that of the table before
+            table.drop()
+            table = grid.table("t", width, ids=str)
+            table["é"] = 5
+            self.assertEqual(client.GetRows(table="t", text_ids=["é"]).weights, [5] * width)
+            self.assertEqual(client.SearchRows(table="t", query=[1] * width, limit=2).text_ids, ["é"])
+        self.assert_refused(Status.INVALID_ARGUMENT, "NUL", client.GetRows, table="t", text_ids=["a\0"])
+        table.drop()
+        self.assert_refused(Status.NOT_FOUND, "no such table", client.SearchRows, table="t", query=[1], limit=1)
+
+
+if __name__ == "__main__":
+    case.main()
