@@ -17,6 +17,7 @@ PYTHON_PAGES = {
     "grid": ("Grids, regions and locks", "_client _data"),
     "structures": ("Dictionaries, job queues and logs", "_structures"),
     "arrays": ("Arrays", "_arrays"),
+    "tables": ("Tables", "_tables"),
     "snapshots": ("Snapshot files", "snapshot _snapshots"),
     "errors": ("Errors", "errors"),
     "status": ("Configuration, status and hooks", "config _base"),
@@ -26,7 +27,7 @@ ASYNC_CLASSES = """
     _structures.cached_dicts.AsyncCachedDictionary
     _structures.aio_dicts.AsyncLimiter _structures.aio_jobs.AsyncQueue _structures.aio_jobs.AsyncJob
     _structures.aio_jobs.AsyncSchedule _structures.aio_workers.AsyncWorker _structures.logs.AsyncLog
-    _data.barriers.AsyncBarrier
+    _data.barriers.AsyncBarrier _tables.table.AsyncTable
 """
 
 
