@@ -180,10 +180,10 @@ class Change:
         self.values = None if operation == REMOVE else self._convert_values(values)
         self.row_bytes = 0 if self.values is None else 4 * self.values.shape[1]
         self.outcomes = np.zeros(len(self.ids), "u1")
-        self.found = 0  # rows that existed
+        self.found: int = 0  # rows that existed
         stored = table.description.row_floats * (4 if table.description.weight_type == 1 else 2)
         self.segments = -(-stored // SEGMENT_BYTES)
-        self.rows_max = min(STORED_BYTES_MAX, table.grid.config.max_message) // (stored + 64)
+        self.rows_max: int = min(STORED_BYTES_MAX, table.grid.config.max_message) // (stored + 64)
 
     def _convert_values(self, given: Any) -> Array:
         description, what = self.table.description, "the gradients" if self.operation == OPTIMIZE else "the values"
