@@ -38,6 +38,7 @@ const struct command *const cli_commands[] = {
     &command_region_repair,
     &command_region_scrub,
     &command_region_shrink,
+    &command_array_show,
     &command_dict_create,
     &command_dict_get,
     &command_dict_put,

@@ -12,7 +12,7 @@ extern const struct command command_status, command_read, command_write, command
     command_map, command_stats, command_top, command_dump, command_completion, command_init, command_machine_list,
     command_doctor, command_recover, command_copies, command_cert_init, command_cert_node, command_cert_user, command_cert_admin, command_cert_renew,
     command_cert_list, command_cert_show, command_region_list, command_region_show, command_region_create, command_region_grow, command_region_drop,
-    command_region_trust, command_region_scrub, command_region_shrink, command_region_repair,
+    command_region_trust, command_region_scrub, command_region_shrink, command_region_repair, command_array_show,
     command_lock, command_lock_list, command_clients, command_clients_end,
     command_dict_create, command_dict_get, command_dict_put, command_dict_add, command_dict_remove, command_dict_list, command_dict_status,
     command_dict_check, command_dict_load, command_dict_save, command_jobs_put, command_jobs_take, command_jobs_list, command_jobs_retry, command_jobs_status,

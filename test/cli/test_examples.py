@@ -215,6 +215,8 @@ class Examples(unittest.TestCase):
         elif where.startswith("log "):
             self.grid.mcomp("region", "create", "log/orders", "1MiB", "--node", 1)
             self.grid.mcomp("log", "append", "orders", "x")
+        elif where == "array show":
+            self.grid.mcomp("region", "create", "weights", "--type", "f4", "--shape", "20x8", "--node", 1)
         elif where == "bench":
             self.grid.mcomp("region", "create", "scratch", "1MiB", "--node", 1)
 

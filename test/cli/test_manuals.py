@@ -21,7 +21,8 @@ PAGES = {"mcomp.1": ("help", "--all"), "mcomp-status.1": ("status", "--help"), "
          "mcomp-doctor.1": ("doctor", "--help"), "mcomp-recover.1": ("recover", "--help"), "mcomp-copies.1": ("copies", "--help"),
          "mcomp-run.1": ("run", "--help"),
          "mcomp-web.1": ("web", "--help"), "mcomp-dev.1": ("dev", "--help"), "mcomp-config.1": ("config", "check", "--help")}
-GROUPS = {"mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
+GROUPS = {"mcomp-array.1": ("array", ("show",)),
+          "mcomp-cert.1": ("cert", ("init", "node", "user", "admin", "renew", "list", "show")),
           "mcomp-dict.1": ("dict", ("create", "get", "put", "add", "remove", "entry", "ttl", "renew", "persist", "list", "clear",
                                     "load", "save", "status", "check", "drop")),
           "mcomp-machine.1": ("machine", ("list", "add", "replace", "remove", "revoke", "check", "cancel")),

@@ -26,7 +26,7 @@ bool array_region_lists_fields(const struct mcomp_region_info *info)
            info->bytes <= NPY_FIELDS_BYTES_MAX;
 }
 
-static void strip_aligned_suffix(char *fields)
+void array_region_strip_aligned_suffix(char *fields)
 {
     char *bracket = strrchr(fields, ']');
     if (bracket && strcmp(bracket + 1, ALIGNED_SUFFIX) == 0)
@@ -64,12 +64,9 @@ enum cli_exit array_region_describe(const struct cli *cli, struct mcomp *grid, c
     enum cli_exit code = array_region_read_fields(cli, grid, info->name, array->fields);
     if (code != CLI_DONE)
         return code;
-    strip_aligned_suffix(array->fields);
+    array_region_strip_aligned_suffix(array->fields);
     if (npy_record_bytes(array->fields) != region_type_bytes(info->type))
-        return cli_quit(cli, CLI_FAILED,
-                        "region %s" FIELDS_SUFFIX
-                        ", which lists the fields of the records, is missing or damaged: restore it from a snapshot",
-                        info->name);
+        return cli_quit(cli, CLI_FAILED, FIELDS_MISSING_FORMAT, info->name);
     return CLI_DONE;
 }
 

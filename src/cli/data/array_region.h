@@ -9,6 +9,12 @@
 
 #define FIELDS_SUFFIX ".dtype"
 #define FIELDS_NAME_BYTES (MCOMP_REGION_NAME_BYTES + sizeof FIELDS_SUFFIX)
+#define FIELDS_MISSING_FORMAT \
+    "region %s" FIELDS_SUFFIX \
+    ", which lists the fields of the records, is missing or damaged: restore it from a snapshot"
+
+/** Removes the flag that may follow a stored list of fields. */
+void array_region_strip_aligned_suffix(char *fields);
 
 /** Distinguishes a list of fields from a user's region that happens to have its name. */
 bool array_region_lists_fields(const struct mcomp_region_info *info);

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/regions/format.h"
@@ -14,7 +15,8 @@
 /** A cursor in the header, which is a Python literal. The functions that advance it return false for invalid input. */
 struct parser {
     const char *at, *end;
-    const char *problem; /* why the input is unsupported, or NULL if it is merely malformed */
+    const char *problem;    /* why the input is unsupported, or NULL if it is merely malformed */
+    struct npy_field *tree; /* receives the fields, unless it is NULL */
 };
 
 static void skip_spaces(struct parser *in)
@@ -101,37 +103,50 @@ static bool parse_plain_type(struct parser *in, char type[MCOMP_REGION_TYPE_BYTE
     return false;
 }
 
-/** Skips a field's name, or the pair of its title and name. */
-static bool skip_name(struct parser *in)
+/** Parses a field's name, or the pair of its title and name. */
+static bool parse_name(struct parser *in, struct npy_field *field)
 {
     char text[MCOMP_REGION_TYPE_BYTES];
-    if (!consume(in, "("))
-        return parse_string(in, text);
-    return parse_string(in, text) && consume(in, ",") && parse_string(in, text) && consume(in, ")");
+    const bool has_title = consume(in, "(");
+    if (has_title && !(parse_string(in, text) && consume(in, ",")))
+        return false;
+    skip_spaces(in);
+    const char *quote = in->at;
+    if (!parse_string(in, text))
+        return false;
+    field->name = quote + 1;
+    field->name_bytes = (size_t)(in->at - quote) - 2;
+    return !has_title || consume(in, ")");
 }
 
-/** Parses a plain type or a list of fields, and sets *bytes to its size. */
-static bool parse_type(struct parser *in, unsigned depth, uint64_t *bytes)
+/** Parses a plain type or a list of fields, and sets the type, size and fields of *node. */
+static bool parse_type(struct parser *in, unsigned depth, struct npy_field *node)
 {
     if (!consume(in, "[")) {
-        char type[MCOMP_REGION_TYPE_BYTES];
-        *bytes = parse_plain_type(in, type) ? region_type_bytes(type) : 0;
-        return *bytes > 0;
+        node->bytes = parse_plain_type(in, node->type) ? region_type_bytes(node->type) : 0;
+        return node->bytes > 0;
     }
-    for (*bytes = 0; !consume(in, "]");) {
-        uint64_t size, shape[MCOMP_REGION_DIMENSIONS_MAX];
-        uint32_t dimensions = 0;
-        if (depth == NESTING_MAX || !consume(in, "(") || !skip_name(in) || !consume(in, ",") ||
-            !parse_type(in, depth + 1, &size))
+    for (const struct npy_field **link = &node->first; !consume(in, "]");) {
+        if (depth == NESTING_MAX || !consume(in, "("))
             return false;
-        if (consume(in, ",") && !parse_shape(in, shape, &dimensions))
+        struct npy_field scratch, *field = in->tree ? &in->tree[in->tree->nodes++] : &scratch;
+        uint64_t size;
+        *field = (struct npy_field){.offset = node->bytes, .count = 1};
+        if (!parse_name(in, field) || !consume(in, ",") || !parse_type(in, depth + 1, field))
             return false;
-        for (uint32_t i = 0; i < dimensions; i++) {
-            if (__builtin_mul_overflow(size, shape[i], &size))
+        if (consume(in, ",") && !parse_shape(in, field->shape, &field->dimensions))
+            return false;
+        for (uint32_t i = 0; i < field->dimensions; i++) {
+            if (__builtin_mul_overflow(field->count, field->shape[i], &field->count))
                 return false;
         }
-        if (__builtin_add_overflow(*bytes, size, bytes) || !consume(in, ")") || !finish_item(in, ']'))
+        if (__builtin_mul_overflow(field->bytes, field->count, &size) ||
+            __builtin_add_overflow(node->bytes, size, &node->bytes) || !consume(in, ")") || !finish_item(in, ']'))
             return false;
+        if (in->tree && field->name_bytes && size) {
+            *link = field;
+            link = &field->next;
+        }
     }
     return true;
 }
@@ -139,21 +154,36 @@ static bool parse_type(struct parser *in, unsigned depth, uint64_t *bytes)
 uint64_t npy_record_bytes(const char *fields)
 {
     struct parser in = {.at = fields, .end = fields + strlen(fields)};
-    uint64_t bytes;
-    return fields[0] == '[' && parse_type(&in, 0, &bytes) && in.at == in.end ? bytes : 0;
+    struct npy_field record = {0};
+    return fields[0] == '[' && parse_type(&in, 0, &record) && in.at == in.end ? record.bytes : 0;
+}
+
+struct npy_field *npy_parse_record(const char *fields)
+{
+    struct parser in = {.at = fields, .end = fields + strlen(fields)};
+    size_t capacity = 1;
+    for (const char *at = fields; *at; at++)
+        capacity += *at == '(';
+    if (fields[0] != '[' || !(in.tree = calloc(capacity, sizeof *in.tree)))
+        return NULL;
+    *in.tree = (struct npy_field){.name = "", .count = 1, .nodes = 1};
+    if (parse_type(&in, 0, in.tree) && in.at == in.end)
+        return in.tree;
+    free(in.tree);
+    return NULL;
 }
 
 /** Parses the value of the key "descr". */
 static bool parse_descr(struct parser *in, bool is_latin1, struct npy_array *array)
 {
-    uint64_t bytes;
+    struct npy_field record = {0};
     size_t used = 0;
     skip_spaces(in);
     const char *next = in->at;
     array->fields[0] = 0;
     if (next == in->end || *next != '[')
         return parse_plain_type(in, array->type);
-    if (!parse_type(in, 0, &bytes))
+    if (!parse_type(in, 0, &record))
         return false;
     for (; next < in->at; next++) {
         uint8_t byte = (uint8_t)*next;
@@ -168,7 +198,7 @@ static bool parse_descr(struct parser *in, bool is_latin1, struct npy_array *arr
         array->fields[used++] = (char)byte;
     }
     array->fields[used] = 0;
-    snprintf(array->type, sizeof array->type, NPY_RECORD_PREFIX "%" PRIu64, bytes);
+    snprintf(array->type, sizeof array->type, NPY_RECORD_PREFIX "%" PRIu64, record.bytes);
     return true;
 }
 

@@ -34,4 +34,21 @@ size_t npy_header_format(const struct npy_array *array, uint8_t header[NPY_HEADE
 /** Returns the size of a record with these fields, or 0 if they are malformed. */
 uint64_t npy_record_bytes(const char *fields);
 
+/** A field of a record, or the record itself. */
+struct npy_field {
+    const char *name; /* borrowed from the list of fields; not terminated, and with Python's escapes */
+    size_t name_bytes;
+    char type[MCOMP_REGION_TYPE_BYTES];                 /* "" for a record */
+    uint64_t offset, bytes;                             /* in the enclosing record; size of one value */
+    uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX], count; /* of a subarray; `count` is its number of values, or 1 */
+    uint32_t dimensions;
+    const struct npy_field *first,
+        *next;    /* a record's first field; the next field. Padding and empty fields are left out */
+    size_t nodes; /* only in the root: length of the array that holds the tree */
+};
+
+/** Parses a list of fields into a tree. Returns its root, which the caller frees, or NULL if the list is malformed or
+ *  memory is short. */
+struct npy_field *npy_parse_record(const char *fields);
+
 #endif

@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/array/summary.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/array/scan.h"
+
+#define SHAPE_MAX (MCOMP_REGION_DIMENSIONS_MAX + ARRAY_FIELD_DIMENSIONS_MAX)
+
+static void tally_merge(struct tally *total, struct tally part)
+{
+    if (part.count && (total->count == 0 || part.first < total->first))
+        total->first = part.first;
+    total->count += part.count;
+}
+
+static json_t *tally_json(struct tally tally, const uint64_t *shape, uint32_t dimensions)
+{
+    return json_pack("{s:I, s:o}", "count", (json_int_t)tally.count, "first",
+                     tally.count ? array_index_json(shape, dimensions, tally.first) : json_null());
+}
+
+/** Formats a mean, without the last digits, which depend on the order of the additions. */
+static json_t *mean_json(long double mean)
+{
+    const struct element_type float64 = element_type_parse("<f8");
+    char text[ELEMENT_REAL_BYTES];
+    snprintf(text, sizeof text, "%.9Le", mean);
+    const double rounded = strtod(text, NULL);
+    return element_number_json(&float64, isfinite(rounded) ? rounded : (double)mean);
+}
+
+static void add_statistics(json_t *json, const struct field_statistics *statistics, const uint64_t *shape,
+                           uint32_t dimensions)
+{
+    const struct element_type *type = &statistics->field->type;
+    const bool is_time = type->kind == 'm' || type->kind == 'M', is_real = type->kind == 'f' || type->kind == 'c';
+    struct tally nans = {0}, infinities = {0}, zero_rows = {0};
+    uint64_t finite = 0;
+    long double sum = 0;
+    for (uint64_t i = 0; i < statistics->bands * statistics->band_cells; i++) {
+        tally_merge(&nans, statistics->cell[i].nans);
+        tally_merge(&infinities, statistics->cell[i].infinities);
+        finite += statistics->cell[i].finite;
+        sum += statistics->cell[i].sum;
+    }
+    for (uint64_t band = 0; band < statistics->bands; band++)
+        tally_merge(&zero_rows, statistics->zero_rows[band]);
+    json_object_set_new(json, "minimum", finite ? element_number_json(type, statistics->minimum) : json_null());
+    json_object_set_new(json, "maximum", finite ? element_number_json(type, statistics->maximum) : json_null());
+    const bool has_mean = finite && !is_time && isfinite(sum); /* the sum may have overflowed */
+    json_object_set_new(json, "mean", has_mean ? mean_json(sum / finite) : json_null());
+    if (is_real || is_time)
+        json_object_set_new(json, "nans", tally_json(nans, shape, dimensions));
+    if (is_real)
+        json_object_set_new(json, "infinities", tally_json(infinities, shape, dimensions));
+    json_object_set_new(json, "zeros", tally_json(statistics->zeros, shape, dimensions));
+    if (statistics->columns > 1)
+        json_object_set_new(json, "zero_rows",
+                            tally_json(zero_rows, shape, dimensions > statistics->field->dimensions));
+}
+
+static json_t *field_json(const struct array *array, const struct field_statistics *statistics)
+{
+    const struct array_field *field = statistics->field;
+    const uint32_t dimensions = array->info.dimensions + field->dimensions;
+    char name[ELEMENT_NAME_BYTES];
+    uint64_t shape[SHAPE_MAX];
+    json_t *lengths = json_array();
+    for (uint32_t i = 0; i < dimensions; i++) {
+        shape[i] = i < array->info.dimensions ? array->info.shape[i] : field->shape[i - array->info.dimensions];
+        json_array_append_new(lengths, json_integer((json_int_t)shape[i]));
+    }
+    json_t *json =
+        json_pack("{s:s, s:s, s:I, s:o}", "field", field->name, "type", element_type_name(&field->type, name), "column",
+                  (json_int_t)field->column, "shape", lengths);
+    if (element_is_numeric(&field->type))
+        add_statistics(json, statistics, shape, dimensions);
+    return json;
+}
+
+/* ---- the picture and the histogram ---- */
+
+/** Returns a cell's mean, or NaN if it has none. */
+static long double cell_mean(const struct field_statistics *statistics, const struct cell *cell)
+{
+    return cell->finite ? fminl(fmaxl(cell->sum / (double)cell->finite, statistics->minimum), statistics->maximum)
+                        : NAN;
+}
+
+/** Formats an end of the picture's scale. */
+static json_t *scale_json(const struct element_type *type, long double value)
+{
+    if (!isfinite(value))
+        return json_null();
+    return type->kind == 'm' || type->kind == 'M' ? element_number_json(type, roundl(value))
+                                                  : json_sprintf("%.4Lg", value);
+}
+
+static json_t *picture_json(const struct array *array, const struct field_statistics *statistics)
+{
+    const uint64_t cells = statistics->bands * statistics->band_cells;
+    json_t *shades = json_array(), *marks = json_array(), *bands = json_array();
+    long double low = INFINITY, high = -INFINITY;
+    for (uint64_t i = 0; i < cells; i++) {
+        low = fminl(low, cell_mean(statistics, &statistics->cell[i]));
+        high = fmaxl(high, cell_mean(statistics, &statistics->cell[i]));
+    }
+    for (uint64_t i = 0; i < cells; i++) {
+        const struct cell *cell = &statistics->cell[i];
+        const long double share = high > low ? (cell_mean(statistics, cell) - low) / (high - low) : 0.5L;
+        const struct tally *first = cell->nans.count ? &cell->nans : &cell->infinities;
+        json_array_append_new(shades, json_integer(cell->finite ? llroundl(share * SUMMARY_SHADE_MAX) : -1));
+        if (first->count)
+            json_array_append_new(marks, json_pack("[I, I, I, I]", (json_int_t)i, (json_int_t)cell->nans.count,
+                                                   (json_int_t)cell->infinities.count, (json_int_t)first->first));
+    }
+    for (uint64_t band = 0; band < statistics->bands && statistics->columns > 1; band++) {
+        const struct tally *rows = &statistics->zero_rows[band];
+        if (rows->count)
+            json_array_append_new(
+                bands, json_pack("[I, I, I]", (json_int_t)band, (json_int_t)rows->count, (json_int_t)rows->first));
+    }
+    const struct element_type *type = &statistics->field->type;
+    return json_pack("{s:I, s:I, s:I, s:I, s:o, s:o, s:o, s:o, s:o}", "rows", (json_int_t)array_rows(array), "columns",
+                     (json_int_t)statistics->columns, "cell_rows", (json_int_t)statistics->cell_rows, "cell_columns",
+                     (json_int_t)statistics->cell_columns, "shades", shades, "low", scale_json(type, low), "high",
+                     scale_json(type, high), "marks", marks, "bands", bands);
+}
+
+/** Divides the range of the finite values into bins of equal width. With integers, each bin has as many of them. */
+static void choose_bins(const struct field_statistics *statistics, struct histogram *histogram)
+{
+    const long double low = statistics->minimum, range = statistics->maximum - low;
+    const bool is_integer = element_part_type(&statistics->field->type).kind != 'f';
+    const long double width = is_integer ? ceill((range + 1) / SCAN_BINS_MAX) : range / SCAN_BINS_MAX;
+    histogram->bins = is_integer ? (uint32_t)ceill((range + 1) / width) : range > 0 ? SCAN_BINS_MAX : 1;
+    histogram->bins = histogram->bins < SCAN_BINS_MAX ? histogram->bins : SCAN_BINS_MAX;
+    for (uint32_t i = 0; i < histogram->bins; i++)
+        histogram->edge[i] = (double)(low + i * width);
+    histogram->edge[histogram->bins] = (double)statistics->maximum;
+}
+
+static enum mcomp_status add_histogram(json_t *json, const struct array *array,
+                                       const struct field_statistics *statistics, struct err *err)
+{
+    struct histogram histogram = {0};
+    if (!isfinite((double)statistics->minimum) || !isfinite((double)statistics->maximum))
+        return MCOMP_OK;
+    choose_bins(statistics, &histogram);
+    for (uint32_t i = 1; i < histogram.bins; i++)
+        if (histogram.edge[i] == histogram.edge[i - 1]) /* the values are too close together for a double */
+            return MCOMP_OK;
+    if (scan_histogram(array, statistics->field, &histogram, err) != MCOMP_OK)
+        return err->code;
+    json_t *edges = json_array(), *counts = json_array();
+    for (uint32_t i = 0; i <= histogram.bins; i++) {
+        json_array_append_new(edges, json_real(histogram.edge[i]));
+        if (i < histogram.bins)
+            json_array_append_new(counts, json_integer((json_int_t)histogram.count[i]));
+    }
+    json_object_set_new(json, "histogram", json_pack("{s:o, s:o}", "edges", edges, "counts", counts));
+    return MCOMP_OK;
+}
+
+static enum mcomp_status add_fields(json_t *list, const struct array *array, size_t pictured,
+                                    struct field_statistics *statistics, struct err *err)
+{
+    for (size_t i = 0; i < array->fields; i++)
+        if (!scan_prepare(&statistics[i], array, &array->field[i], i == pictured))
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    if (scan_statistics(array, statistics, err) != MCOMP_OK)
+        return err->code;
+    for (size_t i = 0; i < array->fields; i++)
+        if (json_array_append_new(list, field_json(array, &statistics[i])) != 0)
+            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    if (pictured >= array->fields || !element_is_numeric(&array->field[pictured].type))
+        return MCOMP_OK;
+    json_object_set_new(json_array_get(list, pictured), "picture", picture_json(array, &statistics[pictured]));
+    return add_histogram(json_array_get(list, pictured), array, &statistics[pictured], err);
+}
+
+enum mcomp_status array_summarize(const struct array *array, size_t pictured, json_t **json, struct err *err)
+{
+    struct field_statistics *statistics = calloc(array->fields, sizeof *statistics);
+    *json = array_describe(array);
+    enum mcomp_status status = statistics && json_object_set_new(*json, "fields", json_array()) == 0
+                                   ? add_fields(json_object_get(*json, "fields"), array, pictured, statistics, err)
+                                   : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    for (size_t i = 0; statistics && i < array->fields; i++)
+        scan_free(&statistics[i]);
+    free(statistics);
+    return status;
+}
