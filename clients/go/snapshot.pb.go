@@ -380,7 +380,6 @@ type snapRecord struct {
 	unknownFields protoimpl.UnknownFields
 
 	// Types that are assignable to Kind:
-	//
 	//	*snapRecord_Header
 	//	*snapRecord_Chunk
 	//	*snapRecord_IndexBlock
@@ -831,7 +830,6 @@ type snapRequest struct {
 	Id   uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`    // chosen by the client, returned unchanged
 	Grid string `protobuf:"bytes,2,opt,name=grid,proto3" json:"grid,omitempty"` // name of the grid; another grid's process answers FAILED_PRECONDITION
 	// Types that are assignable to Op:
-	//
 	//	*snapRequest_Freeze
 	//	*snapRequest_Cut
 	//	*snapRequest_Unfreeze
@@ -1140,7 +1138,6 @@ type snapResponse struct {
 	Message string     `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"` // for people; empty when OK; at most 512 bytes
 	Reason  uint32     `protobuf:"varint,4,opt,name=reason,proto3" json:"reason,omitempty"`  // mcomp.v1.ReasonCode for `message`, or 0
 	// Types that are assignable to Result:
-	//
 	//	*snapResponse_Freeze
 	//	*snapResponse_Cut
 	//	*snapResponse_Pull

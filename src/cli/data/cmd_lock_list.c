@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp lock list: shows the holders of a lock. */
+/** mcomp lock list: shows the holders and waiters of a lock. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -10,6 +10,7 @@
 #include "client/locks/by_name.h"
 
 #define HOLDERS_MAX 1000u /* Maximum number of holders that a node reports. */
+#define WAITERS_MAX 100u
 
 struct list_settings {
     struct arg_place location; /* Its address is ARG_NOT_GIVEN if the operand is missing. */
@@ -37,6 +38,8 @@ static const struct arg_spec operands[] = {
 enum { COLUMN_NAME, COLUMN_HELD, COLUMN_USER, COLUMNS };
 static const struct table_column columns[COLUMNS] = {
     {.title = "HOLDER"}, {.title = "FOR", .right = true}, {.title = "USER", .optional = 1}};
+static const struct table_column waiter_columns[COLUMNS] = {
+    {.title = "WAITER"}, {.title = "FOR", .right = true}, {.title = "USER", .optional = 1}};
 
 static bool fill_table(struct table *table, const struct mcomp_lock_holder *holders, size_t count)
 {
@@ -54,11 +57,12 @@ static bool fill_table(struct table *table, const struct mcomp_lock_holder *hold
     return true;
 }
 
-static enum cli_exit print_holders(const struct cli *cli, const struct mcomp_lock_state *state,
-                                   const struct mcomp_lock_holder *holders, size_t count)
+static enum cli_exit print_holders(const struct cli *cli, const struct lock_holders *found, size_t count)
 {
+    const struct mcomp_lock_state *state = found->state;
     struct table table = {.columns = columns, .column_count = COLUMNS};
-    if (count > 0 && !cli_print_table(cli, &table, fill_table(&table, holders, count)))
+    struct table waiters = {.columns = waiter_columns, .column_count = COLUMNS};
+    if (count > 0 && !cli_print_table(cli, &table, fill_table(&table, found->list, count)))
         return CLI_FAILED;
     if (state->holders > count)
         printf("%" PRIu64 " more\n", (uint64_t)state->holders - count);
@@ -68,43 +72,52 @@ static enum cli_exit print_holders(const struct cli *cli, const struct mcomp_loc
         printf("%" PRIu32 " not back since the server started; free in 5 s at most\n", state->unclaimed);
     if (state->waiting)
         printf("%" PRIu32 " waiting\n", state->waiting);
+    if (found->waiter_count > 0 &&
+        !cli_print_table(cli, &waiters, fill_table(&waiters, found->waiters, found->waiter_count)))
+        return CLI_FAILED;
     return CLI_DONE;
 }
 
-static json_t *state_json(uint64_t address, const struct mcomp_lock_state *state,
-                          const struct mcomp_lock_holder *holders, size_t count)
+static json_t *state_json(const struct lock_holders *found, size_t count)
 {
-    json_t *list = json_array();
+    const struct mcomp_lock_state *state = found->state;
+    const struct mcomp_lock_holder *holders = found->list;
+    json_t *list = json_array(), *waiters = json_array();
+    for (const struct mcomp_lock_holder *waiter = found->waiters; waiter < found->waiters + found->waiter_count;
+         waiter++)
+        json_array_append_new(waiters, json_pack("{s:o, s:o, s:o}", "name", output_json_text(waiter->name), "user",
+                                                 output_json_text(waiter->user), "waited_ms",
+                                                 output_json_number(waiter->held_ms)));
     for (size_t i = 0; i < count; i++)
         json_array_append_new(list, json_pack("{s:o, s:o, s:o, s:o}", "name", output_json_text(holders[i].name), "user",
                                               output_json_text(holders[i].user), "id", output_json_value(holders[i].id),
                                               "held_ms", output_json_number(holders[i].held_ms)));
-    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "address", output_json_number(address), "number",
-                     output_json_number(state->number), "shared", state->shared, "holders", list, "total",
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o, s:o}", "address", output_json_number(found->address),
+                     "number", output_json_number(state->number), "shared", state->shared, "holders", list, "total",
                      output_json_number(state->holders), "waiting", output_json_number(state->waiting), "unclaimed",
-                     output_json_number(state->unclaimed));
+                     output_json_number(state->unclaimed), "waiters", waiters);
 }
 
 static enum cli_exit list_holders(const struct cli *cli, struct mcomp *grid, struct arg_place at)
 {
-    static struct mcomp_lock_holder holders[HOLDERS_MAX];
+    static struct mcomp_lock_holder holders[HOLDERS_MAX], waiters[WAITERS_MAX];
     struct mcomp_lock_state state;
     struct mcomp_error error;
-    struct lock_holders found = {&state, holders, HOLDERS_MAX, 0};
+    struct lock_holders found = {
+        .state = &state, .list = holders, .capacity = HOLDERS_MAX, .waiters = waiters, .waiter_capacity = WAITERS_MAX};
     enum mcomp_status status = at.region ? lock_list_holders(grid, at.region, &found, &error) : MCOMP_INVALID_ARGUMENT;
     if (status == MCOMP_INVALID_ARGUMENT) {
         uint64_t length = 8;
         enum cli_exit code = place_resolve(cli, grid, &at, &length);
         if (code != CLI_DONE)
             return code;
+        status = lock_list_holders_at(grid, at.address, &found, &error);
         found.address = at.address;
-        status = mcomp_lock_watch(grid, at.address, 0, 0, &state, holders, HOLDERS_MAX, &error);
     }
     if (status != MCOMP_OK)
         return cli_fail(cli, &error, false);
     size_t count = state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX;
-    return cli->json ? cli_json_done(cli, output_json(state_json(found.address, &state, holders, count)))
-                     : print_holders(cli, &state, holders, count);
+    return cli->json ? cli_json_done(cli, output_json(state_json(&found, count))) : print_holders(cli, &found, count);
 }
 
 static enum cli_exit run(const struct cli *cli, const void *opaque)
@@ -125,7 +138,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 const struct command command_lock_list = {
     .name = "lock list",
     .summary = "show who holds a lock",
-    .description = "Show who holds the lock PLACE, the longest first, and how many wait for it.",
+    .description = "Show who holds the lock PLACE, the longest first, and who waits for it.",
     .examples = "  mcomp lock list backup\n"
                 "  mcomp --json lock list backup | jq -r '.holders[].name'",
     .options = ARG_TABLE(options),

@@ -10,20 +10,20 @@
 #include "base/name.h"
 #include "base/text.h"
 #include "cli/web/regions.h"
+#include "client/locks/by_name.h"
 #include "core/regions/lock_table.h"
-#include "mcomp_lock.h"
 
-#define HOLDERS_MAX 8u /* holders reported per lock */
+#define HOLDERS_MAX 32u /* holders reported per lock, and waiters */
 #define FRESH_MS 1000u
 
-static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count)
+static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count, const char *time_member)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < count; i++) {
         /* sanitize the name, since clients choose it freely */
         text_make_utf8(holders[i].name, strlen(holders[i].name));
         json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "name", holders[i].name, "user", holders[i].user,
-                                              "held_ms", (json_int_t)holders[i].held_ms));
+                                              time_member, (json_int_t)holders[i].held_ms));
     }
     return list;
 }
@@ -32,15 +32,18 @@ static json_t *holders_json(struct mcomp_lock_holder *holders, size_t count)
  *  sets `error`. */
 static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *region, struct mcomp_error *error)
 {
-    struct mcomp_lock_holder holders[HOLDERS_MAX];
+    struct mcomp_lock_holder holders[HOLDERS_MAX], waiters[HOLDERS_MAX];
     struct mcomp_lock_state state;
-    error->status = mcomp_lock_watch(grid, region->address, 0, 0, &state, holders, HOLDERS_MAX, error);
+    struct lock_holders found = {
+        .state = &state, .list = holders, .capacity = HOLDERS_MAX, .waiters = waiters, .waiter_capacity = HOLDERS_MAX};
+    error->status = lock_list_holders_at(grid, region->address, &found, error);
     if (error->status != MCOMP_OK || (state.number == 0 && state.holders + state.waiting + state.unclaimed == 0))
         return NULL;
-    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o}", "name", NAME_SHOWN(region->name), "shared", state.shared,
+    return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o, s:o}", "name", NAME_SHOWN(region->name), "shared", state.shared,
                      "total", (json_int_t)state.holders, "waiting", (json_int_t)state.waiting, "unclaimed",
                      (json_int_t)state.unclaimed, "holders",
-                     holders_json(holders, state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX));
+                     holders_json(holders, state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX, "held_ms"),
+                     "waiters", holders_json(waiters, found.waiter_count, "waited_ms"));
 }
 
 /** response_cache_get() callback: lists the grid's named locks. */

@@ -60,7 +60,7 @@ enum mcomp_status mcomp_lock_watch_named(struct mcomp *grid, const char *place, 
     if (status != MCOMP_OK)
         return status;
     place = name_is_address(place) ? place : name_encode_lock(place, stored);
-    struct lock_holders holders = {state, list, capacity, 0};
+    struct lock_holders holders = {.state = state, .list = list, .capacity = capacity};
     Mcomp__V1__Holders request = holders_by_name(grid, place);
     status =
         is_name(place) ? lock_query_holders(grid, &request, seen, wait_ms, &holders, error) : MCOMP_INVALID_ARGUMENT;

@@ -18,8 +18,14 @@ struct lock_holders {
     struct mcomp_lock_state *state;
     struct mcomp_lock_holder *list;
     size_t capacity;
-    uint64_t address; /* out: the lock's address, if it was requested by name */
+    uint64_t address;                  /* out: the lock's address, if it was requested by name */
+    struct mcomp_lock_holder *waiters; /* NULL, or receives the first waiters; `held_ms` is how long each has waited */
+    size_t waiter_capacity, waiter_count; /* out: `waiter_count` */
 };
+
+/** Gets the current holders of the lock at an address. */
+MUST_CHECK enum mcomp_status lock_list_holders_at(struct mcomp *grid, uint64_t address, struct lock_holders *holders,
+                                                  struct mcomp_error *error);
 
 /** Gets the current holders of a lock. A name that is known to be unused is not resolved. */
 MUST_CHECK enum mcomp_status lock_list_holders(struct mcomp *grid, const char *place, struct lock_holders *holders,

@@ -292,6 +292,13 @@ static bool handle_holders(const struct query *query, const Mcomp__V1__Response 
         text_show(holder->name, sizeof holder->name, from->holders[i]->name, strlen(from->holders[i]->name));
         text_show(holder->user, sizeof holder->user, from->holders[i]->user, strlen(from->holders[i]->user));
     }
+    to->waiter_count = from->n_waiters < to->waiter_capacity ? from->n_waiters : to->waiter_capacity;
+    for (size_t i = 0; i < to->waiter_count; i++) {
+        struct mcomp_lock_holder *waiter = &to->waiters[i];
+        *waiter = (struct mcomp_lock_holder){.held_ms = from->waiters[i]->waited_ms};
+        text_show(waiter->name, sizeof waiter->name, from->waiters[i]->name, strlen(from->waiters[i]->name));
+        text_show(waiter->user, sizeof waiter->user, from->waiters[i]->user, strlen(from->waiters[i]->user));
+    }
     return true;
 }
 
@@ -299,19 +306,32 @@ enum mcomp_status lock_query_holders(struct mcomp *grid, Mcomp__V1__Holders *req
                                      struct lock_holders *holders, struct mcomp_error *error)
 {
     request->seen = seen;
+    request->with_waiters = holders->waiter_capacity > 0;
     request->wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
     return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, request->address), request, handle_holders,
                      holders, grid->timeout_ms + request->wait_ms, error);
+}
+
+static enum mcomp_status query_holders_at(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms,
+                                          struct lock_holders *holders, struct mcomp_error *error)
+{
+    struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
+    Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
+    request.address = address;
+    enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(grid, &word, error);
+    return status == MCOMP_OK ? lock_query_holders(grid, &request, seen, wait_ms, holders, error) : status;
+}
+
+enum mcomp_status lock_list_holders_at(struct mcomp *grid, uint64_t address, struct lock_holders *holders,
+                                       struct mcomp_error *error)
+{
+    return query_holders_at(grid, address, 0, 0, holders, error);
 }
 
 enum mcomp_status mcomp_lock_watch(struct mcomp *grid, uint64_t address, uint64_t seen, uint32_t wait_ms,
                                    struct mcomp_lock_state *state, struct mcomp_lock_holder *list, size_t capacity,
                                    struct mcomp_error *error)
 {
-    struct submission word = {.address = address, .length = ATOMIC_WORD_BYTES};
-    struct lock_holders holders = {state, list, capacity, 0};
-    Mcomp__V1__Holders request = MCOMP__V1__HOLDERS__INIT;
-    request.address = address;
-    enum mcomp_status status = operations[WIRE_OP_COMPARE_AND_SWAP].check(grid, &word, error);
-    return status == MCOMP_OK ? lock_query_holders(grid, &request, seen, wait_ms, &holders, error) : status;
+    struct lock_holders holders = {.state = state, .list = list, .capacity = capacity};
+    return query_holders_at(grid, address, seen, wait_ms, &holders, error);
 }

@@ -389,6 +389,15 @@ void observer_check(struct lockmgr *manager, struct lock_observer *observer, uin
                    changed && from_ns < observer->until_ns ? from_ns : observer->until_ns);
 }
 
+size_t lockmgr_list_waiters(const struct lockmgr_lock *lock, struct lockmgr_holder *waiters, size_t capacity)
+{
+    size_t count = 0;
+    for (const struct lockmgr_ticket *ticket = lock->queue.oldest; ticket && count < capacity; ticket = ticket->newer)
+        waiters[count++] =
+            (struct lockmgr_holder){.name = ticket->name, .since_ns = ticket->requested_ns, .user = ticket->user};
+    return count;
+}
+
 void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view,
                            struct lockmgr_holder *holders)
 {

@@ -95,7 +95,7 @@ struct lockmgr_callbacks {
     bool (*swap)(void *arg, uint64_t address, uint64_t *found, uint64_t desired);
     bool (*read)(void *arg, uint64_t address, uint64_t *found); /* Returns false if it must be retried later. */
     /** These two deliver the result of a request that waited for a lock, or for a change to one. They may call no
-     *  function of this module except lockmgr_describe_lock(). */
+     *  function of this module except lockmgr_describe_lock() and lockmgr_list_waiters(). */
     void (*on_acquire_result)(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_grant *grant);
     void (*on_watch_result)(void *arg, void *request, enum lockmgr_result result, const struct lockmgr_lock *lock);
     /** Returns true if the connection's user may hold the lock at this address. Called only from functions that were
@@ -175,6 +175,10 @@ struct lockmgr_lock_info {
 /** Describes the lock and its holders. `holders` must hold LOCKMGR_REPLY_MAX elements. */
 void lockmgr_describe_lock(const struct lockmgr_lock *lock, struct lockmgr_lock_info *view,
                            struct lockmgr_holder *holders);
+
+/** Describes up to `capacity` waiters, the next in line first, and returns their number. Their `since_ns` is the time
+ * of the request, and their `id` is 0. */
+size_t lockmgr_list_waiters(const struct lockmgr_lock *lock, struct lockmgr_holder *waiters, size_t capacity);
 
 /** Handles a closed connection. Its waiting requests get LOCKMGR_DISCONNECTED before this returns. */
 void lockmgr_on_disconnect(struct lockmgr *manager, struct lockmgr_conn *conn, uint64_t now_ns);

@@ -20,6 +20,7 @@
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
 
+#define WAITERS_MAX 100u       /* in a HoldersResult */
 #define BYTES_MAX (128u << 20) /* Memory limit for owners, locks and waiting requests. */
 /* Time for clients to reclaim their locks after a restart. It is longer than for a single lost connection, because all
  * clients reconnect at once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing
@@ -187,6 +188,26 @@ static void lock_granted_cb(void *arg, void *request, enum lockmgr_result outcom
     reply_to_waiter(arg, request, outcome, MCOMP__V1__RESPONSE__RESULT_TAKE, &result);
 }
 
+/** Storage for HoldersResult.waiters. */
+struct waiter_list {
+    Mcomp__V1__Waiter waiter[WAITERS_MAX], *pointer[WAITERS_MAX];
+};
+
+/** Fills the list, and returns its length. */
+static size_t list_waiters(const struct lockmgr_lock *lock, bool may_monitor, uint64_t now_ns, struct waiter_list *list)
+{
+    struct lockmgr_holder found[WAITERS_MAX];
+    const size_t count = lockmgr_list_waiters(lock, found, WAITERS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        Mcomp__V1__Waiter *waiter = list->pointer[i] = &list->waiter[i];
+        *waiter = (Mcomp__V1__Waiter)MCOMP__V1__WAITER__INIT;
+        waiter->name = (char *)found[i].name;
+        waiter->waited_ms = now_ns > found[i].since_ns ? (now_ns - found[i].since_ns) / 1000000u : 0;
+        waiter->user = (char *)(may_monitor ? connected_users_name(found[i].user) : "");
+    }
+    return count;
+}
+
 static void holders_ready_cb(void *arg, void *request, enum lockmgr_result outcome, const struct lockmgr_lock *lock)
 {
     struct retained_request *retained = request;
@@ -204,6 +225,10 @@ static void holders_ready_cb(void *arg, void *request, enum lockmgr_result outco
         one[i].held_ms = now_ns > holder[i].since_ns ? (now_ns - holder[i].since_ns) / 1000000u : 0;
         one[i].user = (char *)(retained->caller.may_monitor ? connected_users_name(holder[i].user) : "");
     }
+    struct waiter_list waiters;
+    result.waiters = waiters.pointer;
+    if (retained->lists_waiters)
+        result.n_waiters = list_waiters(lock, retained->caller.may_monitor, now_ns, &waiters);
     result.version = view.version;
     result.value = view.value;
     result.n_holders = view.count;
@@ -438,6 +463,7 @@ enum execute_result run_holders(const struct executor *executor, const struct wi
     struct retained_request *retained = retain_request(executor, request, reply);
     if (!retained)
         return reply_error(executor, request, reply, LOCKMGR_NO_MEMORY);
+    retained->lists_waiters = params->with_waiters;
     struct lockmgr_request args = {.address = params->address};
     struct err err;
     enum lockmgr_result outcome = LOCKMGR_DONE;

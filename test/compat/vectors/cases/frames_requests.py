@@ -240,6 +240,7 @@ def lock_rows():
     yield "keep_owner", {"id": 29, "keepOwner": {"owner": owner}}, OK
     yield "keep_owner_end", {"id": 29, "keepOwner": {"owner": owner, "end": True}}, OK
     yield "holders", {"id": 30, "holders": {"address": 4096}}, OK
+    yield "holders_with_waiters", {"id": 30, "holders": {"address": 4096, "withWaiters": True}}, OK
     yield "holders_wait", {"id": 30, "holders": {"address": 4096, "seen": MAX64, "waitMs": 60000}}, OK
 
 

@@ -101,6 +101,8 @@ def lock_rows():
     yield "holders_result", {"id": 30, "status": "STATUS_OK", "holders": {
         "version": MAX64, "value": MAX64, "holders": [{"name": "worker 7", "id": MAX64, "heldMs": "5", "user": "user ana"}, {"id": "1"}],
         "total": 2, "waiting": 1, "unclaimed": 3}}
+    yield "holders_result_waiters", {"id": 30, "status": "STATUS_OK", "holders": {
+        "version": "1", "waiting": 1, "waiters": [{"name": "worker 8", "waitedMs": "5", "user": "user ana"}]}}
     yield "holders_result_free", {"id": 30, "status": "STATUS_OK", "holders": {"version": "1"}}
 
 
