@@ -19,7 +19,7 @@ import unittest
 import urllib.error
 import urllib.request
 
-from cli import environment, run
+from cli import environment, run, start
 from lib import case, network
 from lib.grid import program
 from lib.production import Disk
@@ -550,6 +550,30 @@ class Isolated(DevCase):
 
 
 NO_NETWORK = "run this file as a program"
+
+
+class Advice(DevCase):
+    def test_a_hung_server_is_to_be_killed_and_keeps_its_data(self):
+        dev = self.start(*SMALL)
+        self.output(dev, "write", "4MiB", "--text", "precious")
+        os.kill(dev.pids["mcompd-1"], signal.SIGSTOP)
+        try:
+            done = run("--json", "--timeout", "1s", "machine", "list", env={"MCOMP_URL": dev.ready["url"]}, cwd="/")
+        finally:
+            os.kill(dev.pids["mcompd-1"], signal.SIGKILL)
+        self.assertIn("kill -KILL", json.loads(done.stdout)["health"]["causes"][0]["remedy"])
+        self.assertEqual(self.output(dev, "read", "4MiB", 8), "precious")
+
+    def test_its_own_connections_are_no_old_clients(self):
+        dev = self.start(*SMALL, "--copies", 2, "--data", self.directory / "data")
+        with start("--json", "--connect", dev.ready["url"], "top") as top:
+            try:
+                wait_until(lambda: json.loads(top.stdout.readline())["grid"], what="a survey of all processes")
+                findings = json.loads(dev.call("--json", "doctor").stdout)
+            finally:
+                top.terminate()
+        self.assertEqual([one for one in findings if one["state"] != "ok" and "client" in one["text"]], [])
+
 
 if __name__ == "__main__":
     NO_NETWORK = network.enter()

@@ -579,7 +579,7 @@ static void check_last_snapshot(struct doctor *doctor, const Mcomp__Snapshot__V1
     if (status->last_error[0]) {
         bool is_full = (enum reason)status->last_error_reason == REASON_DISK_FULL;
         find_effect(doctor, is_full ? CAUSED_BY(CAUSE_DISK_FULL) : CAUSED_BY_OUTAGE, MCOMP_NO_NODE, GRADE_BAD, "snapshots",
-                    "the last one failed: %s", status->last_error);
+                    "the last one failed: %s; once that is solved, take one with 'mcomp snapshot now'", status->last_error);
         return;
     }
     if (status->damaged_file[0] || status->is_newest_damaged) /* reported with its node */

@@ -643,7 +643,12 @@ void health_assess(struct grid_view *view)
     check_memory(view);
     if (view->snapshot_error[0] &&
         !causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_MEMORY_DELETED), MCOMP_NO_NODE))
-        add_cause(view, CAUSE_SNAPSHOTS, NO_MACHINE, SEE_DOCTOR, "%s",
-                  view->snapshot_leader == MCOMP_NO_NODE ? "the snapshot processes do not respond" : "snapshots fail");
+        add_cause(view, CAUSE_SNAPSHOTS, NO_MACHINE,
+                  view->snapshot_leader == MCOMP_NO_NODE
+                      ? SEE_DOCTOR
+                      : "take one with 'mcomp snapshot now'; if that fails too, " SEE_DOCTOR,
+                  "%s",
+                  view->snapshot_leader == MCOMP_NO_NODE ? "the snapshot processes do not respond"
+                                                         : "the last snapshot failed");
     conclude(view);
 }

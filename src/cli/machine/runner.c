@@ -5,6 +5,8 @@
 #include <string.h>
 
 #define OR_REPLACE "; if the machine is gone for good, run 'mcomp machine replace $H NEW_HOST'"
+/* Starting `mcomp dev` again would delete the data. */
+#define KILL_DEV_SERVER "end that mcompd process with 'kill -KILL', and it restarts with its data"
 
 /* $H is the host, $P its pod, $S its StatefulSet, and $K is kubectl with the pod's namespace. RUNNER_UNKNOWN has the
  * defaults, and RUNNER_KUBERNETES those for RUNNER_HELM. */
@@ -23,14 +25,15 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_START_GRID][RUNNER_SYSTEMD] = "run 'systemctl start mcomp' on each machine, or check this client's network",
     [REMEDY_START_GRID][RUNNER_COMPOSE] = "run 'docker compose up --detach'",
     [REMEDY_START_GRID][RUNNER_KUBERNETES] = "run '$K describe pods' to see why they do not run",
-    [REMEDY_START_GRID][RUNNER_DEV] = "start 'mcomp dev' again",
+    [REMEDY_START_GRID][RUNNER_DEV] =
+        ("if 'mcomp dev' still runs, " KILL_DEV_SERVER "; otherwise start 'mcomp dev' again"),
 
     [REMEDY_READ_LOG][RUNNER_UNKNOWN] = "read the log on $H, and start the process again",
     [REMEDY_READ_LOG][RUNNER_SYSTEMD] = "run 'journalctl --unit mcomp' on $H to see why",
     [REMEDY_READ_LOG][RUNNER_COMPOSE] = "run 'docker compose logs $H' to see why",
     [REMEDY_READ_LOG][RUNNER_KUBERNETES] = "run '$K logs $P' to see why",
     [REMEDY_READ_LOG][RUNNER_CONTAINER] = "read its container's log with 'docker logs', and start it again",
-    [REMEDY_READ_LOG][RUNNER_DEV] = "read the output of 'mcomp dev', and start that again",
+    [REMEDY_READ_LOG][RUNNER_DEV] = ("read the output of 'mcomp dev'; if the server hangs, " KILL_DEV_SERVER),
 
     [REMEDY_FREE_DISK][RUNNER_UNKNOWN] = "free space on that disk or enlarge it, but delete no journal or state file",
     [REMEDY_FREE_DISK][RUNNER_COMPOSE] =
@@ -89,7 +92,7 @@ static const char *const templates[REMEDIES][RUNNERS] = {
     [REMEDY_APPLY_CONFIG][RUNNER_COMPOSE] =
         "run 'docker compose up --detach --force-recreate SERVICE' for one node at a time",
     [REMEDY_APPLY_CONFIG][RUNNER_KUBERNETES] = "run '$K rollout restart statefulset/$S'",
-    [REMEDY_APPLY_CONFIG][RUNNER_DEV] = "restart 'mcomp dev'",
+    [REMEDY_APPLY_CONFIG][RUNNER_DEV] = "restart 'mcomp dev', which deletes the data unless it has --data",
 };
 
 enum runner runner_parse(const char *name)
