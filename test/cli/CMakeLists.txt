@@ -11,7 +11,7 @@ endfunction()
 
 set(names transfer bench watch lock map top dict dict_files jobs log structures)
 if(NOT MCOMP_SANITIZE STREQUAL thread) # these commands have one thread, and test/integration stresses the servers more
-  list(APPEND names dev run usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip growth named_regions)
+  list(APPEND names dev run usage url unreachable output snapshot stats doctor dump json config init cert terminal dict_round_trip array growth named_regions)
 endif()
 if(NOT MCOMP_SANITIZE STREQUAL thread) # ThreadSanitizer defers signals, whose order this test relies on
   list(APPEND names jobs_work)

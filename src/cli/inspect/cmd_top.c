@@ -82,6 +82,10 @@ static json_t *sample_json(const struct node_sample *sample)
                      sample->transactions, "errors_per_s", sample->errors, "p50_ns", output_json_number(mcomp_latency_percentile(&sample->latency, 50)),
                      "p99_ns", output_json_number(mcomp_latency_percentile(&sample->latency, 99)), "connections", (int)sample->status.connections,
                      "prepared", (int)sample->status.prepared);
+    if (sample->state <= NODE_RESTORING) {
+        json_object_set_new(object, "process_id", output_json_number(sample->status.process_id));
+        json_object_set_new(object, "uptime_ms", output_json_number(sample->status.uptime_ms));
+    }
     copies_add_json(object, &sample->copy);
     if (sample->is_hidden)
         json_object_set_new(object, "partial", json_true());

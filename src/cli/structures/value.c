@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/json_check.h"
 #include "base/text.h"
 #include "cli/output/output.h"
@@ -24,7 +25,7 @@ const char *value_format_real(double real, char text[VALUE_REAL_BYTES])
 
 char *value_text(const struct mcomp_value *value, size_t *bytes)
 {
-    char *text = NULL, real[VALUE_REAL_BYTES];
+    char *text = NULL, real[VALUE_REAL_BYTES], time[CLOCK_TEXT_BYTES];
     int length = -1;
     switch (value->type) {
     case MCOMP_VALUE_INTEGER:
@@ -34,7 +35,7 @@ char *value_text(const struct mcomp_value *value, size_t *bytes)
         length = asprintf(&text, "%s", value_format_real(value->real, real));
         break;
     case MCOMP_VALUE_LIMIT:
-        length = asprintf(&text, "limited until %" PRId64 " ms since 1970", value->integer / 1000);
+        length = asprintf(&text, "calls count until %s", clock_format_utc((uint64_t)value->integer * 1000, time));
         break;
     default:
         length = (int)value->bytes;

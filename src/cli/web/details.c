@@ -6,7 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/web/values.h"
+#include "base/name.h"
+#include "cli/web/contents/values.h"
 
 #define TIMEOUT_MS 20000u
 #define RANGE_BYTES 16u /* bytes shown for each changed range */
@@ -16,7 +17,8 @@
 
 static void format_hex(const uint8_t *bytes, size_t count, char text[2 * RANGE_BYTES + 1])
 {
-    count = count < RANGE_BYTES ? count : RANGE_BYTES;
+    const bool is_zero = bytes[0] == 0 && memcmp(bytes, bytes + 1, count - 1) == 0;
+    count = is_zero ? 0 : count < RANGE_BYTES ? count : RANGE_BYTES;
     text[0] = '\0';
     for (size_t i = 0; i < count; i++)
         snprintf(text + 2 * i, 3, "%02x", bytes[i]);
@@ -32,9 +34,16 @@ static void add_range(json_t *list, uint64_t address, const uint8_t *before, con
                                           "before", old, "after", now));
 }
 
-/** Appends the ranges in which `before` and `after` differ, until the list is full. */
-static void add_ranges(json_t *list, uint64_t address, const uint8_t *before, const uint8_t *after, size_t bytes)
+struct byte_diff {
+    json_t *list;
+    uint64_t address; /* of the region */
+};
+
+/** Implements region_part_visitor: appends the ranges that differ, until the list is full. */
+static bool add_ranges(void *arg, uint64_t offset, const uint8_t *before, const uint8_t *after, size_t bytes)
 {
+    const struct byte_diff *diff = arg;
+    json_t *list = diff->list;
     for (size_t i = 0; i < bytes && json_array_size(list) < DETAILS_MAX;) {
         while (i < bytes && before[i] == after[i])
             i++;
@@ -42,47 +51,30 @@ static void add_ranges(json_t *list, uint64_t address, const uint8_t *before, co
         for (; i < bytes && i < end + RANGE_GAP; i++)
             end = before[i] == after[i] ? end : i + 1;
         if (first < end)
-            add_range(list, address + first, before + first, after + first, end - first);
+            add_range(list, diff->address + offset + first, before + first, after + first, end - first);
     }
+    return json_array_size(list) < DETAILS_MAX;
 }
 
-/** Reads bytes within one page of a past state. A node that had not joined yet reads as zeros. */
-static enum mcomp_status read_past_state(const struct past_state *moment, uint64_t address, size_t bytes,
-                                         uint8_t *buffer, struct err *err)
+static const struct changed_region *find_region(const struct changed_regions *regions, const char *name)
 {
-    struct mcomp_error error;
-    if (address >= mcomp_total_size(moment->grid))
-        memset(buffer, 0, bytes);
-    else if (mcomp_read(moment->grid, address, buffer, bytes, TIMEOUT_MS, &error) != MCOMP_OK)
-        return err_set(err, error.status, "%s", error.text);
-    return MCOMP_OK;
+    for (size_t i = 0; i < regions->count; i++)
+        if (strcmp(NAME_SHOWN(regions->region[i].name), name) == 0)
+            return &regions->region[i];
+    return NULL;
 }
 
-enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, uint64_t address, uint64_t length,
-                                     json_t **json, struct err *err)
+enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, const char *name, json_t **json,
+                                     struct err *err)
 {
-    uint8_t before[CHANGES_PAGE_BYTES], after[CHANGES_PAGE_BYTES];
-    uint64_t end = address + length, all = mcomp_total_size(moments->from->grid),
-             other = mcomp_total_size(moments->to->grid);
-    size_t hint = 0;
-    all = all > other ? all : other;
-    if (end > all || end < address)
-        return err_set(err, MCOMP_OUT_OF_RANGE, "address, length: the grid has only %" PRIu64 " bytes", all);
-    json_t *list = json_array();
-    enum mcomp_status code = MCOMP_OK;
-    uint64_t page = changes_next_page(moments->changes, address, &hint);
-    while (code == MCOMP_OK && page < end && json_array_size(list) < DETAILS_MAX) {
-        uint64_t first = page > address ? page : address,
-                 last = page + CHANGES_PAGE_BYTES < end ? page + CHANGES_PAGE_BYTES : end;
-        code = read_past_state(moments->from, first, last - first, before, err);
-        if (code == MCOMP_OK)
-            code = read_past_state(moments->to, first, last - first, after, err);
-        if (code == MCOMP_OK)
-            add_ranges(list, first, before, after, last - first);
-        page = changes_next_page(moments->changes, page + CHANGES_PAGE_BYTES, &hint);
-    }
-    bool is_truncated = json_array_size(list) >= DETAILS_MAX;
-    *json = json_pack("{s:o, s:b}", "places", list, "is_cut", is_truncated);
+    const struct changed_region *before = find_region(&moments->changes->before, name);
+    const struct changed_region *after = find_region(&moments->changes->after, name);
+    if (!before && !after)
+        return err_set(err, MCOMP_NOT_FOUND, "there was no such region at either time");
+    struct byte_diff diff = {json_array(), (after ? after : before)->from};
+    enum mcomp_status code = changes_visit_region(moments, before, after, add_ranges, &diff, err);
+    bool is_truncated = json_array_size(diff.list) >= DETAILS_MAX;
+    *json = json_pack("{s:o, s:b}", "places", diff.list, "is_cut", is_truncated);
     return code;
 }
 
@@ -155,17 +147,21 @@ static struct entry_hash *find_entry_hash(const struct dict_diff *diff, const st
     return diff->count ? bsearch(&key, diff->item, diff->count, sizeof key, compare_keys) : NULL;
 }
 
-static json_t *value_json(const struct mcomp_value *value)
+/** Adds a value, which may be NULL, and its type to an entry. */
+static void set_value(json_t *entry, const char *member, const char *type_member, const struct mcomp_value *value)
 {
-    return values_format(value, VALUES_PREVIEW_BYTES);
+    json_object_set_new(entry, member, value ? values_format(value, VALUES_PREVIEW_BYTES) : json_null());
+    json_object_set_new(entry, type_member, value ? values_format_type(value) : json_null());
 }
 
-static void add_entry(json_t *list, const struct mcomp_dict_entry *entry, json_t *before, json_t *after)
+static void add_entry(json_t *list, const struct mcomp_dict_entry *entry, const struct mcomp_value *before,
+                      const struct mcomp_value *after)
 {
-    json_array_append_new(list,
-                          json_pack("{s:o, s:o, s:o, s:o}", "id", values_to_json_hex(entry->key, entry->key_bytes),
-                                    "key", values_to_json_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES),
-                                    "before", before, "after", after));
+    json_t *json = json_pack("{s:o, s:o}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
+                             values_to_json_text(entry->key, entry->key_bytes, VALUES_PREVIEW_BYTES));
+    set_value(json, "before", "before_type", before);
+    set_value(json, "after", "after_type", after);
+    json_array_append_new(list, json);
 }
 
 static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
@@ -176,14 +172,14 @@ static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
         item->still_exists = true;
     if (!item) {
         if (diff->additions++ < DETAILS_MAX)
-            add_entry(diff->added, entry, json_null(), value_json(&entry->value));
+            add_entry(diff->added, entry, NULL, &entry->value);
     } else if (item->value == hash_value(&entry->value)) {
         diff->same++;
     } else if (diff->changes++ < DETAILS_MAX) {
         struct mcomp_value before = {0};
         bool is_read =
             mcomp_dict_get(diff->before, entry->key, entry->key_bytes, &before, TIMEOUT_MS, NULL) == MCOMP_OK;
-        add_entry(diff->changed, entry, is_read ? value_json(&before) : json_null(), value_json(&entry->value));
+        add_entry(diff->changed, entry, is_read ? &before : NULL, &entry->value);
         mcomp_value_free(&before);
     }
     return 0;
@@ -194,7 +190,7 @@ static int find_deleted_entry(void *arg, const struct mcomp_dict_entry *entry)
     struct dict_diff *diff = arg;
     const struct entry_hash *item = find_entry_hash(diff, entry);
     if (item && !item->still_exists && diff->deletions++ < DETAILS_MAX)
-        add_entry(diff->deleted, entry, value_json(&entry->value), json_null());
+        add_entry(diff->deleted, entry, &entry->value, NULL);
     return 0;
 }
 

@@ -27,7 +27,11 @@ EMBED_FILE(snapshots, "snapshots.js")
 EMBED_FILE(text, "text.js")
 EMBED_FILE(time, "time.js")
 EMBED_FILE(array, "array.js")
-EMBED_FILE(elements, "elements.js")
+EMBED_FILE(heatmap, "heatmap.js")
+EMBED_FILE(location, "location.js")
+EMBED_FILE(locks, "locks.js")
+EMBED_FILE(search, "search.js")
+EMBED_FILE(summary, "summary.js")
 EMBED_FILE(bytes, "bytes.js")
 EMBED_FILE(clients, "clients.js")
 EMBED_FILE(data, "data.js")
@@ -55,7 +59,11 @@ static const struct web_file files[] = {
     ENTRY(text, "/text.js", SCRIPT),
     ENTRY(time, "/time.js", SCRIPT),
     ENTRY(array, "/array.js", SCRIPT),
-    ENTRY(elements, "/elements.js", SCRIPT),
+    ENTRY(heatmap, "/heatmap.js", SCRIPT),
+    ENTRY(location, "/location.js", SCRIPT),
+    ENTRY(locks, "/locks.js", SCRIPT),
+    ENTRY(search, "/search.js", SCRIPT),
+    ENTRY(summary, "/summary.js", SCRIPT),
     ENTRY(bytes, "/bytes.js", SCRIPT),
     ENTRY(clients, "/clients.js", SCRIPT),
     ENTRY(data, "/data.js", SCRIPT),

@@ -11,6 +11,7 @@
 #define POINTS_MAX 360u
 #define STARTUP_NS UINT64_C(120000000000) /* Time for a grid that is started together with `mcomp web` to come up. */
 #define NS_PER_MS 1000000u
+#define START_GAP_MS 10000u /* Nodes that start within this interval share an event. */
 
 void history_open(struct history *history)
 {
@@ -86,10 +87,70 @@ static void summarize_machines(const json_t *machines, char outage[HISTORY_TEXT_
 /** Removes the outages that only show how the grid started. Call it when the grid is up for the first time. */
 static void drop_startup_locked(struct history *history, uint64_t now_ns)
 {
-    if (history->events > HISTORY_EVENTS || now_ns - history->event[0].from_ns > STARTUP_NS)
+    uint64_t kept = 0;
+    if (history->events > HISTORY_EVENTS || now_ns - history->first_sample_ns > STARTUP_NS)
         return;
-    while (history->events > 0 && history->event[history->events - 1].is_outage)
-        history->events--;
+    for (uint64_t i = 0; i < history->events; i++)
+        if (!history->event[i].is_outage)
+            history->event[kept++] = history->event[i];
+    history->events = kept;
+}
+
+/** Describes a server that is down although its node is served, as after a failover. */
+static void summarize_causes(const json_t *causes, char outage[HISTORY_TEXT_BYTES])
+{
+    for (size_t i = 0; i < json_array_size(causes) && !outage[0]; i++) {
+        const char *kind, *text;
+        if (json_unpack(json_array_get(causes, i), "{s:s, s:s}", "kind", &kind, "text", &text) == 0 &&
+            strcmp(kind, "process_down") == 0)
+            text_show(outage, HISTORY_TEXT_BYTES, text, strlen(text));
+    }
+}
+
+/** Records a failover, and returns true if the node's server has started since the last sample. */
+static bool update_server_locked(struct history *history, size_t node, const json_t *sample, uint64_t now_ns)
+{
+    const char *process = json_string_value(json_object_get(sample, "copy_process"));
+    const struct history_server before = history->server[node],
+                                now = {.process_id = (uint64_t)json_number_value(json_object_get(sample, "process_id")),
+                                       .uptime_ms = (uint64_t)json_number_value(json_object_get(sample, "uptime_ms")),
+                                       .is_second = process && strcmp(process, "second") == 0};
+    if (now.uptime_ms == 0)
+        return false;
+    history->server[node] = now;
+    if (before.uptime_ms == 0 || before.is_second == now.is_second)
+        return before.uptime_ms == 0 || before.process_id != now.process_id || now.uptime_ms < before.uptime_ms;
+    char text[HISTORY_TEXT_BYTES];
+    snprintf(text, sizeof text, "node %zu failed %s process", node,
+             now.is_second ? "over to its second" : "back to its home");
+    add_event_locked(history, text, false, now_ns);
+    return false;
+}
+
+/** Records failovers, and starts at the time that the uptime gives. They may predate `mcomp web`. */
+static void add_server_events_locked(struct history *history, const json_t *nodes, uint64_t now_ns)
+{
+    const size_t count = json_array_size(nodes) < GRID_NODES_MAX ? json_array_size(nodes) : GRID_NODES_MAX;
+    bool has_started[GRID_NODES_MAX];
+    char text[HISTORY_TEXT_BYTES];
+    for (size_t node = 0; node < count; node++)
+        has_started[node] = update_server_locked(history, node, json_array_get(nodes, node), now_ns);
+    for (size_t node = 0; node < count; node++) {
+        const uint64_t uptime_ms = history->server[node].uptime_ms;
+        size_t together = 1;
+        if (!has_started[node])
+            continue;
+        for (size_t other = node + 1; other < count; other++) {
+            const uint64_t other_ms = history->server[other].uptime_ms;
+            if (has_started[other] && other_ms < uptime_ms + START_GAP_MS && uptime_ms < other_ms + START_GAP_MS) {
+                has_started[other] = false;
+                together++;
+            }
+        }
+        snprintf(text, sizeof text, together > 1 ? "%zu nodes started" : "node %zu started",
+                 together > 1 ? together : node);
+        add_event_locked(history, text, false, now_ns - uptime_ms * NS_PER_MS); /* ages are right even if this wraps */
+    }
 }
 
 bool history_add_sample(struct history *history, const json_t *sample)
@@ -98,8 +159,10 @@ bool history_add_sample(struct history *history, const json_t *sample)
     double operations = summarize_nodes(json_object_get(sample, "nodes"), text);
     if (!text[0])
         summarize_machines(json_object_get(json_object_get(sample, "grid"), "machines"), text);
+    summarize_causes(json_object_get(json_object_get(json_object_get(sample, "grid"), "health"), "causes"), text);
     pthread_mutex_lock(&history->lock);
     uint64_t now_ns = clock_mono_ns();
+    history->first_sample_ns = history->first_sample_ns ? history->first_sample_ns : now_ns;
     struct history_slot *slot = &history->slot[slot_number(now_ns) % HISTORY_SLOTS];
     if (slot->number != slot_number(now_ns))
         *slot = (struct history_slot){.number = slot_number(now_ns)};
@@ -118,6 +181,7 @@ bool history_add_sample(struct history *history, const json_t *sample)
     if (!text[0] && !history->has_been_up)
         drop_startup_locked(history, now_ns);
     history->has_been_up |= !text[0];
+    add_server_events_locked(history, json_object_get(sample, "nodes"), now_ns);
     pthread_mutex_unlock(&history->lock);
     return has_changed;
 }

@@ -7,46 +7,22 @@
 
 #include "base/clock.h"
 #include "base/random.h"
-#include "cli/web/details.h"
+#include "cli/web/contents/array_diff.h"
 
 #define TICKET_NS UINT64_C(60000000000)
 
 /* ---- comparisons ---- */
 
-typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const struct comparison_query *query,
-                                        json_t **json, struct err *err);
-
-static bool parse_parameter(const struct comparison_query *query, const char *name, uint64_t *number)
-{
-    const char *text = query->get_parameter(query->arg, name);
-    char *end;
-    if (!text || text[0] < '0' || text[0] > '9')
-        return false;
-    *number = strtoull(text, &end, 10);
-    return *end == '\0';
-}
-
-static enum mcomp_status diff_bytes(const struct past_state_pair *moments, const struct comparison_query *query,
-                                    json_t **json, struct err *err)
-{
-    uint64_t address, length;
-    if (!parse_parameter(query, "address", &address) || !parse_parameter(query, "length", &length))
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "address, length: use two numbers of bytes");
-    return details_diff_bytes(moments, address, length, json, err);
-}
-
-static enum mcomp_status diff_keys(const struct past_state_pair *moments, const struct comparison_query *query,
-                                   json_t **json, struct err *err)
-{
-    const char *name = query->get_parameter(query->arg, "name");
-    return name ? details_diff_keys(moments, name, json, err)
-                : err_set(err, MCOMP_INVALID_ARGUMENT, "name is missing, or is not a string");
-}
+typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const char *name, json_t **json,
+                                        struct err *err);
 
 static const struct {
     const char *path;
     diff_function *diff; /* NULL for the list of changed regions */
-} endpoints[] = {{"/api/changes", NULL}, {"/api/places", diff_bytes}, {"/api/keys", diff_keys}};
+} endpoints[] = {{"/api/changes", NULL},
+                 {"/api/places", details_diff_bytes},
+                 {"/api/keys", details_diff_keys},
+                 {"/api/array-changes", array_diff}};
 
 static size_t find_endpoint(const char *path)
 {
@@ -62,16 +38,19 @@ bool is_comparison_endpoint(const char *path)
 }
 
 static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_function *diff, const char *from,
-                                  const char *to, const struct changes *changes, const struct comparison_query *query,
+                                  const char *to, const struct changes *changes, const struct web_query *query,
                                   json_t **json, struct err *err)
 {
     struct past_state *before, *after;
+    const char *name = query_require(query, "name", err);
+    if (!name)
+        return err->code;
     enum mcomp_status code = past_state_acquire(comparisons->moments, from, &before, err);
     if (code != MCOMP_OK)
         return code;
     code = past_state_acquire(comparisons->moments, to, &after, err);
     if (code == MCOMP_OK) {
-        code = diff(&(struct past_state_pair){before, after, changes}, query, json, err);
+        code = diff(&(struct past_state_pair){before, after, changes}, name, json, err);
         past_state_release(comparisons->moments, after);
     }
     past_state_release(comparisons->moments, before);
@@ -81,9 +60,9 @@ static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_fun
 /** Lists the changed regions. As a baseline, includes the changes from the parameter `usual` to `from`, if that state
  *  is still available. */
 static json_t *list_changed_regions(struct comparison_cache *comparisons, const char *from,
-                                    const struct changes *changes, const struct comparison_query *query)
+                                    const struct changes *changes, const struct web_query *query)
 {
-    const char *usual = query->get_parameter(query->arg, "usual");
+    const char *usual = query_get(query, "usual");
     const struct changes *earlier = NULL;
     struct err err;
     if (usual && comparison_acquire(comparisons, usual, from, &earlier, &err) != MCOMP_OK)
@@ -95,12 +74,10 @@ static json_t *list_changed_regions(struct comparison_cache *comparisons, const 
 }
 
 enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path,
-                                            const struct comparison_query *query, struct web_response *response,
-                                            struct err *err)
+                                            const struct web_query *query, json_t **json, struct err *err)
 {
-    const char *from = query->get_parameter(query->arg, "from"), *to = query->get_parameter(query->arg, "to");
+    const char *from = query_get(query, "from"), *to = query_get(query, "to");
     const struct changes *changes;
-    json_t *json = NULL;
     if (!from || !to)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "from, to: use the names of two moments");
     enum mcomp_status code = comparison_acquire(comparisons, from, to, &changes, err);
@@ -108,15 +85,11 @@ enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons
         return code;
     diff_function *diff = endpoints[find_endpoint(path)].diff;
     if (diff)
-        code = run_diff(comparisons, diff, from, to, changes, query, &json, err);
+        code = run_diff(comparisons, diff, from, to, changes, query, json, err);
     else
-        json = list_changed_regions(comparisons, from, changes, query);
+        *json = list_changed_regions(comparisons, from, changes, query);
     comparison_release(comparisons, changes);
-    *response =
-        (struct web_response){.code = 200, .text = code == MCOMP_OK && json ? json_dumps(json, JSON_COMPACT) : NULL};
-    response->bytes = response->text ? strlen(response->text) : 0;
-    json_decref(json);
-    return code == MCOMP_OK && !response->text ? err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory") : code;
+    return code;
 }
 
 /* ---- download tickets ---- */

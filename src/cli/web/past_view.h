@@ -4,26 +4,17 @@
 #define CLI_WEB_PAST_VIEW_H
 
 #include "cli/web/changes.h"
-#include "cli/web/responses.h"
-
-/** Returns the value of a query parameter, or NULL if it is absent. */
-typedef const char *query_parameter_fn(void *arg, const char *name);
-
-struct comparison_query {
-    query_parameter_fn *get_parameter;
-    void *arg;
-};
+#include "cli/web/query.h"
 
 /** Returns true if `path` is a comparison endpoint. All require the parameters `from` and `to`. /api/changes also
- *  accepts `usual`, an earlier state that starts the baseline interval; /api/places requires `address` and `length`;
- *  /api/keys requires `name`. */
+ *  accepts `usual`, an earlier state that starts the baseline interval. /api/places, /api/keys and /api/array-changes
+ *  require `name`. */
 bool is_comparison_endpoint(const char *path);
 
-/** Handles a comparison request. The caller frees the response's text. Errors: those of comparison_acquire();
+/** Handles a comparison request. The caller releases *json. Errors: those of comparison_acquire();
  *  INVALID_ARGUMENT if a parameter is missing or malformed. */
 MUST_CHECK enum mcomp_status handle_comparison_request(struct comparison_cache *comparisons, const char *path,
-                                                       const struct comparison_query *query,
-                                                       struct web_response *response, struct err *err);
+                                                       const struct web_query *query, json_t **json, struct err *err);
 
 /* ---- download tickets ---- */
 

@@ -8,6 +8,8 @@
 
 #include <jansson.h>
 
+#include "cli/array/element.h"
+#include "cli/data/npy_header.h"
 #include "cli/data/quota_output.h"
 #include "cli/output/output.h"
 #include "cli/structures/structure.h"
@@ -63,12 +65,17 @@ static void print_region(FILE *out, const struct mcomp_region_info *region, cons
     char base_name[MCOMP_REGION_NAME_BYTES];
     print_string(out, "{\"name\":", NAME_SHOWN(region->name));
     fprintf(out, ",\"address_str\":\"%" PRIu64 "\",\"length_str\":\"%" PRIu64 "\"", region->address, region->bytes);
+    fprintf(out, ",\"id\":\"%" PRIu64 "\"", region->id);
     if (region_part_number(region, base_name))
         print_string(out, ",\"part_of\":", NAME_SHOWN(base_name));
     if (access)
         print_string(out, ",\"access\":", access);
     if (region->type[0]) {
+        const struct element_type type = element_type_parse(region->type);
+        const bool has_records = strncmp(region->type, NPY_RECORD_PREFIX, 2) == 0;
         print_string(out, ",\"type\":", region->type);
+        print_string(
+            out, ",\"type_name\":", has_records ? "records" : element_type_name(&type, (char[ELEMENT_NAME_BYTES]){0}));
         fputs(",\"shape\":[", out);
         for (uint32_t i = 0; i < region->dimensions; i++)
             fprintf(out, "%s%" PRIu64, i ? "," : "", region->shape[i]);

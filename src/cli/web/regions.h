@@ -15,7 +15,8 @@ MUST_CHECK enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_r
                                               struct err *err);
 
 /** response_cache_get() callback for a grid: returns the members of `mcomp region list` that the page needs, without
- *  those that are null. For thousands of regions, the command's full output takes seconds. */
+ *  those that are null, and with an array's "type_name". For thousands of regions, the command's full output takes
+ * seconds. */
 struct web_response regions_build_response(void *grid);
 
 /** Counts the pages of each region written since the snapshot `since_round`, as {"regions": [{"name": TEXT, "pages":

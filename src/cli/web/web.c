@@ -19,13 +19,16 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/web/access.h"
+#include "cli/web/contents/arrays.h"
+#include "cli/web/contents/failed_jobs.h"
 #include "cli/web/files.h"
+#include "cli/web/input.h"
 #include "cli/web/lists.h"
 #include "cli/web/locks.h"
 #include "cli/web/memory.h"
 #include "cli/web/past_view.h"
 #include "cli/web/regions.h"
-#include "cli/web/rows.h"
+#include "cli/web/contents/rows.h"
 #include "cli/web/watcher.h"
 
 #define CONNECTIONS_MAX 128u /* one browser opens up to six connections */
@@ -57,6 +60,7 @@ struct web {
     struct past_state_cache moments;
     struct comparison_cache comparisons;
     struct download_ticket_table tickets;
+    struct job_selection_table selections;
     struct MHD_Daemon *daemon;
     struct MHD_Daemon *old_daemon; /* serves the connections that have the previous certificate, or NULL */
     int old_fd;                    /* its listening socket */
@@ -270,9 +274,14 @@ static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *conne
                                .cursor = get_parameter(connection, "cursor"),
                                .state = get_parameter(connection, "state"),
                                .id = get_parameter(connection, "id"),
-                               .prefix = get_parameter(connection, "prefix")};
-    const char *const parts[] = {
-        "rows", moment ? moment->config : NULL, query.kind, query.name, query.cursor, query.state, query.prefix};
+                               .prefix = get_parameter(connection, "prefix"),
+                               .limit = get_parameter(connection, "limit"),
+                               .period = get_parameter(connection, "period")};
+    const char *const parts[] = {"rows",       moment ? moment->config : NULL,
+                                 query.kind,   query.name,
+                                 query.cursor, query.state,
+                                 query.prefix, query.limit,
+                                 query.period};
     size_t used = 0;
     for (size_t i = 0; i < sizeof parts / sizeof *parts && used < sizeof key; i++)
         used += (size_t)snprintf(key + used, sizeof key - used, "%d %s ", parts[i] ? (int)strlen(parts[i]) : -1,
@@ -362,20 +371,69 @@ static enum MHD_Result handle_memory(struct web *web, struct MHD_Connection *con
                             : send_failure(connection, &err);
 }
 
-/** Implements query_parameter_fn. `arg` is the connection. */
+/** Implements web_query.get_parameter. `arg` is the connection. */
 static const char *lookup_parameter(void *arg, const char *name)
 {
     return get_parameter(arg, name);
 }
 
+/** Sends the document or the error, and releases the document. */
+static enum MHD_Result send_result(struct MHD_Connection *connection, enum mcomp_status code, json_t *json,
+                                   const struct err *err)
+{
+    if (code == MCOMP_OK)
+        return send_json(connection, response_from_json(MHD_HTTP_OK, json));
+    json_decref(json);
+    return send_failure(connection, err);
+}
+
 static enum MHD_Result handle_comparison(struct web *web, struct MHD_Connection *connection, const char *path)
 {
-    struct web_response response;
+    json_t *json = NULL;
     struct err err;
-    enum mcomp_status code = handle_comparison_request(
-        &web->comparisons, path, &(struct comparison_query){lookup_parameter, connection}, &response, &err);
-    return code == MCOMP_OK ? send_response(connection, &response, JSON, MHD_RESPMEM_MUST_FREE)
-                            : send_failure(connection, &err);
+    enum mcomp_status code = handle_comparison_request(&web->comparisons, path,
+                                                       &(struct web_query){lookup_parameter, connection}, &json, &err);
+    return send_result(connection, code, json, &err);
+}
+
+/** An endpoint that builds an uncached document from the live grid, or from the past state in the parameter `at`. */
+typedef enum mcomp_status grid_reader(struct mcomp *grid, const struct web_query *query, json_t **json,
+                                      struct err *err);
+
+static const struct {
+    const char *path;
+    grid_reader *read;
+} readers[] = {{"/api/summary", arrays_get_summary},
+               {"/api/elements", arrays_get_elements},
+               {"/api/parse-bytes", input_parse_bytes},
+               {"/api/parse-time", input_parse_time}};
+
+static enum MHD_Result handle_reader(struct web *web, struct MHD_Connection *connection, grid_reader *read)
+{
+    struct past_state *moment;
+    json_t *json = NULL;
+    struct err err;
+    enum mcomp_status code = acquire_past_state(web, connection, &moment, &err);
+    if (code == MCOMP_OK)
+        code = read(moment ? moment->grid : web->options.grid, &(struct web_query){lookup_parameter, connection}, &json,
+                    &err);
+    if (moment)
+        past_state_release(&web->moments, moment);
+    return send_result(connection, code, json, &err);
+}
+
+/** Selects a queue's failed jobs, or retries or removes such a selection. */
+static enum MHD_Result handle_failed_jobs(struct web *web, struct MHD_Connection *connection, bool changes,
+                                          bool removes)
+{
+    const struct web_query query = {lookup_parameter, connection};
+    json_t *json = NULL;
+    struct err err;
+    enum mcomp_status code = changes
+                                 ? failed_jobs_change(&web->selections, web->options.grid, &query, removes, &json, &err)
+                                 : failed_jobs_select(&web->selections, web->options.grid, &query, &json, &err);
+    response_cache_invalidate(&web->responses);
+    return send_result(connection, code, json, &err);
 }
 
 static enum MHD_Result handle_locks(struct web *web, struct MHD_Connection *connection)
@@ -463,13 +521,22 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
                                          bool is_post)
 {
     const struct list_endpoint *list = list_endpoint_find(path);
-    if (list && list->modifies_grid && !web->options.write)
+    const bool removes_jobs = strcmp(path, "/api/remove-all-failed") == 0;
+    const bool changes_jobs = removes_jobs || strcmp(path, "/api/retry-all-failed") == 0;
+    const bool selects_jobs = strcmp(path, "/api/select-failed") == 0;
+    const bool needs_write = (list && list->modifies_grid) || changes_jobs || selects_jobs;
+    if (needs_write && !web->options.write)
         return send_error(connection, MHD_HTTP_FORBIDDEN,
                           "this page is read-only: 'mcomp web --write' lets it change something");
-    if (is_post != (list && list->modifies_grid))
+    if (is_post != needs_write)
         return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
     if (list)
         return handle_list(web, connection, list);
+    if (selects_jobs || changes_jobs)
+        return handle_failed_jobs(web, connection, changes_jobs, removes_jobs);
+    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++)
+        if (strcmp(path, readers[i].path) == 0)
+            return handle_reader(web, connection, readers[i].read);
     if (strcmp(path, "/api/grid") == 0)
         return handle_grid_info(web, connection);
     if (strcmp(path, "/api/seconds") == 0)
@@ -702,6 +769,7 @@ static void destroy_web(struct web *web)
         past_state_cache_close(&web->moments);
     }
     pthread_mutex_destroy(&web->tickets.lock);
+    job_selection_table_close(&web->selections);
     tile_cache_close(&web->tiles);
     response_cache_close(&web->responses);
     history_close(&web->history);
@@ -723,6 +791,7 @@ enum mcomp_status web_open(struct web **out, const struct web_options *options, 
     response_cache_open(&web->responses);
     history_open(&web->history);
     pthread_mutex_init(&web->tickets.lock, NULL);
+    job_selection_table_open(&web->selections);
     const char *const top[] = {options->program, "--json", options->grid_args[0], options->grid_args[1], "top"};
     for (size_t i = 0; i < sizeof top / sizeof *top; i++)
         command_add(&web->top, top[i]);

@@ -375,8 +375,9 @@ class Api(unittest.TestCase):
             )
             for path in (
                 "remove-failed?name=mails&number=1",
-                "remove-all-failed?name=mails",
-                "retry-all-failed?name=mails",
+                "select-failed?name=mails",
+                "remove-all-failed?selection=1",
+                "retry-all-failed?selection=1",
             ):
                 self.assertEqual(
                     [post(path, read_only)[0], post(path, origin="example.org")[0], web.ask(f"/api/{path}")[0]],
@@ -387,9 +388,13 @@ class Api(unittest.TestCase):
                 [502, 502, 502, 200],
             )
             self.assertEqual(states(), {"2": "failed", "3": "failed", "4": "waiting"})
-            self.assertEqual(json.loads(post("retry-all-failed?name=mails")[1])["retried"], 2)
+            first, stale = (json.loads(post("select-failed?name=mails")[1])["selection"] for _ in range(2))
+            self.assertEqual(json.loads(post(f"retry-all-failed?selection={first}")[1]), {"retried": 2, "skipped": 0})
+            self.assertEqual(post(f"retry-all-failed?selection={first}")[0], 400, "a selection is used once")
             fail(2)
-            self.assertEqual(json.loads(post("remove-all-failed?name=mails")[1])["removed"], 2)
+            self.assertEqual(json.loads(post(f"remove-all-failed?selection={stale}")[1]), {"removed": 0, "skipped": 2})
+            last = json.loads(post("select-failed?name=mails")[1])["selection"]
+            self.assertEqual(json.loads(post(f"remove-all-failed?selection={last}")[1])["removed"], 2)
             self.assertEqual(list(states().values()), ["waiting"])
 
     def test_outage_is_recorded_and_leaves_no_stale_responses(self) -> None:
@@ -489,8 +494,8 @@ class Api(unittest.TestCase):
             )
             self.assertEqual(web.json("changes", **two)["has_usual"], False)
 
-            quiet = found["quiet"]
-            locations = web.json("places", address=quiet["address_str"], length=quiet["length_str"], **two)["places"]
+            (quiet,) = (region for region in web.json("regions")["regions"] if region["name"] == "quiet")
+            locations = web.json("places", name="quiet", **two)["places"]
             self.assertEqual(
                 [
                     (
@@ -500,7 +505,7 @@ class Api(unittest.TestCase):
                     )
                     for place in locations
                 ],
-                [(4090, "00" * 6, b"hello,"), (4096, "00" * 6, b" world")],
+                [(4090, "", b"hello,"), (4096, "", b" world")],
             )
 
             keys = web.json("keys", name="sessions", **two)
@@ -520,7 +525,7 @@ class Api(unittest.TestCase):
                 ("changes", {"from": first}, 400),
                 ("changes", {"from": first, "to": "../x"}, 400),
                 ("places", two, 400),
-                ("places", {**two, "address": 0, "length": 1 << 40}, 503),
+                ("places", {**two, "name": "x"}, 503),
                 ("keys", two, 400),
                 ("keys", {**two, "name": "x"}, 503),
             ):

@@ -4,6 +4,8 @@ find_program(MCOMP_NODE node)
 mcomp_add_test(web-layout ${MCOMP_NODE} ${CMAKE_CURRENT_SOURCE_DIR}/layout.mjs)
 mcomp_add_test(web-text ${MCOMP_NODE} ${CMAKE_CURRENT_SOURCE_DIR}/text.mjs)
 mcomp_add_test(web-page ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_page.py)
-set_tests_properties(web-layout web-text web-page PROPERTIES TIMEOUT 1800 LABELS platform/web
+mcomp_add_test(web-arrays ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_arrays.py)
+mcomp_add_test(web-claims ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_claims.py)
+set_tests_properties(web-layout web-text web-page web-arrays web-claims PROPERTIES TIMEOUT 1800 LABELS platform/web
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
-mcomp_test_costs(web-page:400)
+mcomp_test_costs(web-page:400 web-arrays:40 web-claims:60)

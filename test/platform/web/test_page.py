@@ -18,13 +18,12 @@ from lib.grid import Grid, Port
 from lib.incidents import INCIDENTS, IncidentGrid
 from lib.journaled import Journaled
 from lib.names import NamesGrid
+from lib.page import BODY, TEXT, PageCase
 from lib.python_client import mcomp
 from lib.snapshots import late, take
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.web import Web
 
-TEXT = "document.getElementById('{}').textContent"
-BODY = TEXT.format("body")
 MARKUP = "<img src=x onerror=window.stolen=1>"
 
 
@@ -66,7 +65,7 @@ def proxy(port: int) -> Iterator[str]:
             server.shutdown()
 
 
-class Page(unittest.TestCase):
+class Page(PageCase):
     def setUp(self):
         self.assertTrue(browser.path(), "there is no browser: scripts/install-deps clients brings chromium")
         self.grid = self.enterContext(Grid(nodes=2, segment_size="4MiB", snapd=True))
@@ -78,12 +77,6 @@ class Page(unittest.TestCase):
         page.open(address)
         page.wait("document.querySelectorAll('#tabs button').length === 4")
         return page
-
-    def tab(self, page, name):
-        page.run(f"[...document.querySelectorAll('#tabs button')].find((one) => one.textContent === '{name}').click()")
-
-    def search(self, page, text):
-        page.run(f"document.getElementById('search').value = {text!r}, document.getElementById('find').requestSubmit()")
 
     def test_zoom_to_a_word_and_watch_it_change(self):
         self.grid.mcomp("write", "0x401230", "--text", "hello")
@@ -184,7 +177,7 @@ class Page(unittest.TestCase):
         self.search(page, "prices")
         page.wait(f"{BODY}.includes('array of float32')", "the type")
         page.run(
-            "const start = document.querySelector('.search'); start.value = '500, 20'; start.dispatchEvent(new Event('input'))"
+            "const start = document.querySelector('input.search'); start.value = '500, 20'; start.dispatchEvent(new Event('input'))"
         )
         page.wait("document.querySelectorAll('.elements td')[1]?.textContent === '0.1'", "the element")
         self.assertEqual(page.errors, [])
@@ -249,7 +242,7 @@ class Page(unittest.TestCase):
         self.assertEqual(page.run("document.querySelectorAll('img').length"), 0)
         for label, result in (("Remove", "Job 1 was removed"), ("Retry all failed", "2 failed jobs were retried")):
             self.press(page, label)
-            page.run("document.querySelector('dialog[open] .danger').click()")
+            self.confirm(page)
             page.wait(f"{BODY}.includes({result!r})", result)
         page.wait(f"{BODY}.includes('2 waiting') && {BODY}.includes('0 failed')", "the new counts")
         self.assertEqual(page.errors, [])
@@ -331,14 +324,10 @@ class Page(unittest.TestCase):
         self.grid.mcomp("write", "0x1000", "--text", "precious")
         idle(2)  # the dialog compares with the grid of a second ago
         self.search(page, time.strftime("@%H:%M:%S", time.gmtime(then + 1)))
+        page.wait("!document.getElementById('restore').hidden", "the past")
         page.run("document.getElementById('restore').click()")
         page.wait("!document.querySelector('dialog').textContent.includes('Looking for')", "the losses")
         self.assertIn("outside of regions8 B", page.run("document.querySelector('dialog').textContent"))
-
-    def press(self, page, name):
-        """Click the panel button with this label."""
-        page.wait(f"[...document.querySelectorAll('#body button')].some((one) => one.textContent === {name!r})", name)
-        page.run(f"[...document.querySelectorAll('#body button')].find((one) => one.textContent === {name!r}).click()")
 
     def click_for_snapshot(self, page: browser.Browser, button: str, status: str) -> None:
         """Clicks a button that takes a snapshot, and again if `status` reports a late round. Both are selectors."""
@@ -352,9 +341,6 @@ class Page(unittest.TestCase):
             return False
 
         wait_until(is_in_time, what="a snapshot round within its time limits")
-
-    def wait_for_snapshots(self, page, count):
-        page.wait(f"document.getElementById('line').getAttribute('aria-valuemax') === '{count}'", f"{count} snapshots")
 
     def test_two_moments_are_compared(self):
         for name in ("busy", "cleared"):
@@ -608,6 +594,7 @@ class Page(unittest.TestCase):
         page.run("window.labels = []; CanvasRenderingContext2D.prototype.fillText = (text) => labels.push(text)")
         page.wait("labels.some((text) => text.startsWith('a-region'))", "the name on the map")
         self.search(page, "@-2d")
+        page.wait("document.documentElement.hasAttribute('data-past')", "the past")
         for width in (390, 770, 1000):
             page.call("Emulation.setDeviceMetricsOverride", width=width, height=844, deviceScaleFactor=1, mobile=False)
             self.assertTrue(
@@ -621,7 +608,7 @@ class Page(unittest.TestCase):
         page = self.open(width=390, height=844)
         for text, why in (("nowhere", "There is no region with nowhere"), ("@25:61", "Write a time as")):
             self.search(page, text)
-            self.assertIn(why, page.run("document.querySelector('#banner').innerText"))
+            page.wait(f"document.querySelector('#banner').innerText.includes({why!r})", why)
         self.search(page, "0x1000")
         self.assertNotIn("Write a time as", page.run(TEXT.format("problem")))
 

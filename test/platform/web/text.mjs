@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import {test} from "node:test";
 import {sumTraffic} from "../../../src/cli/web/page/clients.js";
-import {formatElement, parseFields} from "../../../src/cli/web/page/elements.js";
-import {bytes, count, formatSeconds, escapeText, baseName} from "../../../src/cli/web/page/text.js";
+import {bytes, count, formatNanoseconds, formatSeconds, escapeText, baseName} from "../../../src/cli/web/page/text.js";
 
 test("what cannot be seen, or turns the text around, is escaped", () => {
     assert.equal(escapeText("ana\u202e\n\u0000\u200b"), "ana\\u202e\\u000a\\u0000\\u200b");
@@ -42,29 +41,10 @@ test("traffic is summed over the connections of a program", () => {
     const order = (by) => sumTraffic(connections, (one) => one.program, by).map((sum) => `${sum.name} ${sum[by]}`);
     assert.deepEqual(order("written"), ["importer 160", "ticker 60", "reader 0"]);
     assert.equal(order("read")[0], "reader 900");
+    assert.equal(order("traffic")[0], "reader 900");
 });
 
-test("elements of arrays are decoded", () => {
-    for (const [type, hex, text] of [
-        ["<f2", "00be", "-1.5"],
-        ["<V2", "c03f", "1.5"],
-        [">f8", "7ff8000000000000", "NaN"],
-        ["<u8", "ffffffffffffffff", "18446744073709551615"],
-        [">i2", "fffe", "-2"],
-        [">c8", "3f800000c0000000", "1-2j"],
-        ["<M8[D]", "0100000000000000", "1970-01-02"],
-        ["|S3", "616200", "ab"],
-        ["|V2", "00ff", "0x00ff"],
-    ])
-        assert.equal(formatElement(type, Uint8Array.from(Buffer.from(hex, "hex"))), text);
-});
-
-test("fields of records are flattened, unless they are damaged", () => {
-    const text = `[("it's)", '|u1'), ('', '|V3'), ('at', [('x', '<f4', (2,))])]`;
-    assert.deepEqual(parseFields(text, 12), [
-        {name: "it's)", type: "|u1", offset: 0, count: 1},
-        {name: "at.x", type: "<f4", offset: 4, count: 2},
-    ]);
-    assert.deepEqual(parseFields(`${text} # aligned`, 12), parseFields(text, 12));
-    for (let end = 0; end < text.length; end++) assert.equal(parseFields(text.slice(0, end), 12), null);
+test("counts never have an exponent", () => {
+    assert.deepEqual([99.7, 9.97, 999499, 999999, 5e9].map(count), ["100", "10", "999 k", "1.00 M", "5,000 M"]);
+    assert.equal(formatNanoseconds(999.7e6), "1,000 ms");
 });

@@ -1,122 +1,110 @@
 // SPDX-License-Identifier: Apache-2.0
-/** The elements of an array, as a table that starts at an index of the user's choice. */
-import {SHOWN_BYTES, formatElement, isRecord, parseFields, typeBytes, typeName} from "./elements.js";
-import {grid} from "./grid.js";
-import {fetchRanges} from "./memory.js";
-import {count, el, escapeText, fillTable, table} from "./text.js";
+/** The view of an array: its summary, and a table of elements that starts at an index of the user's choice. */
+import {fetchJson, grid} from "./grid.js";
+import {createSummary} from "./summary.js";
+import {el, escapeText, exact, fillTable, heading, setText, table, unravel} from "./text.js";
 
 const ROWS = 16,
-    COLUMNS = 8,
-    FIELDS_BYTES_MAX = 65536;
+    COLUMNS = 8;
+const NOT_FINITE = /^\(?-?(nan|inf)|[+-](nan|inf)j\)$|^NaT$/;
 
-/** @typedef {import("./grid.js").Region} Region @typedef {import("./elements.js").Field} Field */
+/** @typedef {import("./grid.js").Region} Region */
 
-/** Describes an array's type and shape, such as "float64, 1,000 × 3". @param {Region} region */
-export const describeArray = ({type, shape}) =>
-    `${typeName(type ?? "")}, ${shape.map((/** @type {any} */ length) => count(Number(length))).join(" × ") || "one element"}`;
+/** Describes an array's type and shape, such as "float64, 1,000 × 3". @param {string} type @param {number[]} shape */
+export const describeArray = (type, shape) => `${type}, ${shape.map(exact).join(" × ") || "one element"}`;
 
-/** Returns the fields of an array of records, or null if they cannot be read. @param {Region} region */
-async function fetchFields({name, type}) {
-    const list = grid.regions.find((region) => region.name === `${name}.dtype` && region.bytes <= FIELDS_BYTES_MAX);
-    const [bytes] = list ? await fetchRanges([[list.at, list.bytes]]) : [null];
-    return bytes && parseFields(new TextDecoder().decode(bytes), typeBytes(type ?? ""));
-}
+/** Returns the index at which a page starts. @param {any} page @param {number} row @param {number} column */
+const indexOf = (page, row, column) => [...unravel(row, page.axes), ...(column ? [column] : [])].join(", ");
 
-/** Returns the table's columns, starting at column `first`. @param {Field[]} fields @param {number} first */
-function listColumns(fields, first) {
-    const columns = [];
-    for (const {name, type, offset, count: length} of fields) {
-        for (let i = first; i < length && columns.length < COLUMNS; i++)
-            columns.push({
-                name: !name ? String(i) : length === 1 ? name : `${name}[${i}]`,
-                type,
-                offset: offset + i * typeBytes(type),
-            });
-        first = Math.max(0, first - length);
-    }
-    return columns;
-}
-
-/** Converts a row's number to its index, such as "2, 7". @param {number} row @param {number[]} shape */
-function formatIndex(row, shape) {
-    const index = [];
-    for (const length of shape.toReversed()) {
-        index.unshift(row % length);
-        row = Math.floor(row / length);
-    }
-    return index.join(", ");
-}
-
-/** Reads the table. Its columns are the fields of a record, or else the last of several axes.
- *  @param {Region} region @param {string} start the first index, as typed */
-async function fetchTable(region, start) {
-    const type = region.type ?? "",
-        /** @type {number[]} */ shape = region.shape.map(Number),
-        record = isRecord(type) ? await fetchFields(region) : null;
-    const width = !record && shape.length > 1 ? (shape.pop() ?? 1) : 0,
-        fields = record ?? [{name: width ? "" : "Value", type, offset: 0, count: width || 1}];
-    const limits = [...shape, fields.reduce((sum, field) => sum + field.count, 0)],
-        typed = (start.match(/[^\s,[\]]+/g) ?? []).map(Number);
-    if (!typed.every((i, axis) => Number.isInteger(i) && -limits[axis] <= i && i < limits[axis]))
-        return {
-            headers: [],
-            rows: [],
-            warning: `There is no such index. The last is ${limits.map((limit) => limit - 1).join(", ")}.`,
+/** Creates the buttons that move the table. @param {(index: string) => void} go */
+function createPager(go) {
+    let /** @type {any} */ page = null;
+    const steps = /** @type {const} */ ([
+        ["↑ Previous rows", -ROWS, 0],
+        ["↓ Next rows", ROWS, 0],
+        ["‹ Previous columns", 0, -COLUMNS],
+        ["Next columns ›", 0, COLUMNS],
+    ]);
+    const buttons = steps.map(([label, down, right]) => {
+        const onclick = () => {
+            page = {...page, row: Math.max(0, page.row + down), column: Math.max(0, page.column + right)};
+            update(page);
+            go(indexOf(page, page.row, page.column));
         };
-    const index = limits.map((limit, axis) => ((typed[axis] ?? 0) + limit) % limit),
-        columns = listColumns(fields, index[shape.length]),
-        first = shape.reduce((row, length, axis) => row * length + index[axis], 0),
-        row_bytes = typeBytes(type) * (width || 1);
-    const numbers = Array.from({length: Math.min(ROWS, region.bytes / row_bytes - first)}, (_, i) => first + i);
-    const found = await fetchRanges(
-        numbers.flatMap((row) =>
-            columns.map((column) => [
-                region.at + row * row_bytes + column.offset,
-                Math.min(typeBytes(column.type), SHOWN_BYTES),
-            ]),
-        ),
-    );
-    const rows = numbers.map((row, i) => {
-        const cells = columns.map((column, n) => {
-            const bytes = found[i * columns.length + n];
-            return bytes ? escapeText(formatElement(column.type, bytes)) : "?";
-        });
-        return {key: `${row}/${columns.length}`, cells: [formatIndex(row, shape), ...cells]};
+        return el("button", {type: "button", className: "do", hidden: true, onclick}, label);
     });
-    const warnings = [
-        found.includes(null)
-            ? "Elements shown as ? are unknown: their node does not answer, or you have no right to read them."
-            : "",
-        isRecord(type) && !record ? `The fields are unknown, because region ${region.name}.dtype cannot be read.` : "",
-    ];
-    return {
-        headers: ["Index", ...columns.map(({name}) => `>${escapeText(name)}`)],
-        rows,
-        warning: warnings.join(" ").trim(),
+    const update = (/** @type {any} */ next) => {
+        page = next;
+        const rows = page?.axes.reduce((/** @type {number} */ a, /** @type {number} */ b) => a * b, 1);
+        steps.forEach(([, down, right], i) => {
+            const [at, size, length] = down ? [page?.row, ROWS, rows] : [page?.column, COLUMNS, page?.columns];
+            buttons[i].hidden = !page || (length <= size && at === 0);
+            buttons[i].disabled = down + right < 0 ? at === 0 : at + size >= length;
+        });
     };
+    return {node: el("div", {className: "actions"}, buttons), update};
 }
 
-/** Creates the view of an array's elements.
- *  @param {string} name of the region @param {() => void} reload @returns {import("./text.js").View} */
-export function createArrayView(name, reload) {
+/** Says where a page starts, which also shows how the typed index was read. @param {any} page */
+function describeStart({axes, row, column, columns, headers}) {
+    const parts = [
+        axes.length === 1 ? `row ${exact(row)}` : axes.length ? `[${unravel(row, axes).join(", ")}]` : "",
+        columns > 1 ? `columns ${exact(column)} to ${exact(column + headers.length - 1)} of ${exact(columns)}` : "",
+    ];
+    return `${axes.length ? "from " : ""}${parts.filter(Boolean).join("; ")}`;
+}
+
+/** @param {any} elements the table @param {any} page */
+function fillElements(elements, {headers, rows}) {
+    const cell = (/** @type {string | null} */ text) =>
+        text === null ? "?" : {text: escapeText(text, Infinity), tone: NOT_FINITE.test(text) ? "bad" : ""};
+    fillTable(
+        elements,
+        headers ? ["Index", ...headers.map((/** @type {string} */ name) => `>${escapeText(name)}`)] : [],
+        (rows ?? []).map((/** @type {any} */ row) => ({key: row.index, cells: [row.index, ...row.cells.map(cell)]})),
+    );
+}
+
+/** Creates the view of an array.
+ *  @param {Region} region @param {import("./data.js").Navigation} navigation @returns {import("./text.js").View} */
+export function createArrayView(region, navigation) {
     const hint = "Start at an index, such as 500 or 500, 8",
         elements = table("Elements"),
-        start = el("input", {
-            className: "search",
-            placeholder: hint,
-            ariaLabel: hint,
-            autocomplete: "off",
-            oninput: reload,
-        });
+        caption = el("span"),
+        problem = el("p", {className: "notice", role: "alert"}),
+        start = el("input", {className: "search", placeholder: hint, ariaLabel: hint, autocomplete: "off"});
+    const go = (/** @type {string} */ index) => {
+        start.value = index;
+        navigation.setArrayState({index}, false);
+        navigation.reload();
+    };
+    const pager = createPager(go),
+        box = el("div", {}, heading("Elements", caption), start, problem, pager.node);
+    const summary = createSummary(region, navigation, (index) => {
+        go(index);
+        box.scrollIntoView({block: "nearest"});
+    });
+    box.append(el("div", {className: "elements", tabIndex: 0}, elements));
+    start.value = navigation.arrayState().index;
+    start.oninput = () => {
+        navigation.setArrayState({index: start.value}, true);
+        navigation.reload();
+    };
     return {
-        nodes: [start, el("div", {className: "elements", tabIndex: 0}, elements)],
+        nodes: [summary.node, box],
         load: async (isCurrent) => {
-            const region = grid.regions.find((other) => other.name === name && other.type);
-            const {headers, rows, warning} = region
-                ? await fetchTable(region, start.value)
-                : {headers: [], rows: [], warning: ""};
-            if (isCurrent()) fillTable(elements, headers, rows);
-            return warning;
+            const {items: page} = await fetchJson("elements", {name: region.name, index: start.value});
+            if (!isCurrent()) return "";
+            const is_gone = Boolean(page.missing) || page.id !== region.id;
+            summary.node.hidden = box.hidden = is_gone;
+            if (is_gone) navigation.refreshRegions();
+            else summary.start();
+            fillElements(elements, is_gone ? {} : page);
+            pager.update(page.rows ? page : null);
+            setText(caption, page.rows ? describeStart(page) : "");
+            setText(problem, page.problem && !page.rows ? `▲ ${escapeText(page.problem, 1000)}` : "");
+            if (page.missing && !grid.moment) return "There is no such region now.";
+            return page.problem && page.rows ? `Elements shown as ? are unknown: ${page.problem}` : "";
         },
     };
 }

@@ -12,15 +12,19 @@ import {PAGE, el, fillTable, heading, hex, setText, table, escapeText} from "./t
 function decodeNumbers(page, at, remaining) {
     const view = new DataView(page.buffer, page.byteOffset, page.byteLength);
     const rows = [["unsigned, 1 byte", view.getUint8(at)]];
+    const real = (/** @type {number} */ value, /** @type {number} */ digits) =>
+        Object.is(value, -0) ? "-0.0" : value.toPrecision(digits);
     if (remaining >= 4)
         rows.push(
-            ["4 bytes", `${view.getUint32(at, true)}, signed ${view.getInt32(at, true)}`],
-            ["float", view.getFloat32(at, true).toPrecision(7)],
+            ["unsigned, 4 bytes", view.getUint32(at, true)],
+            ["signed, 4 bytes", view.getInt32(at, true)],
+            ["float", real(view.getFloat32(at, true), 7)],
         );
     if (remaining >= 8)
         rows.push(
-            ["8 bytes", `${view.getBigUint64(at, true)}, signed ${view.getBigInt64(at, true)}`],
-            ["double", view.getFloat64(at, true).toPrecision(15)],
+            ["unsigned, 8 bytes", String(view.getBigUint64(at, true))],
+            ["signed, 8 bytes", String(view.getBigInt64(at, true))],
+            ["double", real(view.getFloat64(at, true), 15)],
         );
     return rows;
 }

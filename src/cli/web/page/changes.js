@@ -1,23 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Shows the differences between two points in time in the panel: by region, by dictionary key, and by byte range. */
+import {describeArray} from "./array.js";
 import {comparisonParams, grid, fetchJson} from "./grid.js";
 import {valueCell} from "./rows.js";
-import {bytes, clock, count, fillTable, hex, errorText, setText, formatSeconds, escapeText} from "./text.js";
+import {
+    baseName,
+    bytes,
+    count,
+    dateTime,
+    exact,
+    fillTable,
+    hex,
+    errorText,
+    setText,
+    formatSeconds,
+    escapeText,
+} from "./text.js";
 
 const UNUSUAL_SHARE = 0.2,
     UNUSUAL_TIMES = 4,
-    UNUSUAL_PAGES = 8;
+    UNUSUAL_PAGES = 8,
+    RANGES = 12;
 
-/** Cache of the last response. Past data never changes, so it does not expire. */
-const cached = {key: "", response: /** @type {any} */ (null)};
+/** The responses for the current comparison. Past data never changes, so they do not expire. */
+const cached = {comparison: "", responses: new Map()};
 
 /** Fetches a JSON document, or returns it from the cache.
  *  @param {string} path
  *  @param {Record<string, string>} values */
 async function fetchCached(path, values) {
-    const key = JSON.stringify([path, values]);
-    if (cached.key !== key) Object.assign(cached, {response: (await fetchJson(path, values, true)).items, key});
-    return cached.response;
+    const comparison = JSON.stringify(comparisonParams()),
+        key = JSON.stringify([path, values]);
+    if (cached.comparison !== comparison) Object.assign(cached, {comparison, responses: new Map()});
+    const {responses} = cached;
+    if (!responses.has(key)) responses.set(key, (await fetchJson(path, values, true)).items);
+    return responses.get(key);
 }
 
 /** Formats `part` as a percentage of `all`. @param {number} part @param {number} all */
@@ -34,23 +51,51 @@ const isUnusual = ({state, pages, all_pages, usual_pages}) =>
         ((pages - usual_pages) / all_pages > UNUSUAL_SHARE ||
             (pages >= UNUSUAL_PAGES && pages > UNUSUAL_TIMES * usual_pages)));
 
+/** Runs `fill`, and says that it does until it has shown a result or has failed.
+ *  @param {any} parts elements of the panel @param {() => Promise<void>} fill */
+export async function whileComparing(parts, fill) {
+    if (!parts.has_run) setText(parts.found, "comparing …");
+    parts.has_run = true;
+    await fill().catch((error) => {
+        setText(parts.found, "");
+        throw error;
+    });
+}
+
+/** Adds up the parts of each split dictionary. @param {any[]} regions */
+function mergeParts(regions) {
+    const merged = new Map();
+    for (const part of regions) {
+        const name = baseName(part.name),
+            {bytes: size = 0, pages = 0, all_pages = 0, usual_pages = -1, state = "there"} = merged.get(name) ?? {};
+        merged.set(name, {
+            name,
+            state: part.name === name ? part.state : state,
+            bytes: size + part.bytes,
+            pages: pages + part.pages,
+            all_pages: all_pages + part.all_pages,
+            usual_pages: part.usual_pages < 0 ? usual_pages : Math.max(0, usual_pages) + part.usual_pages,
+        });
+    }
+    return [...merged.values()];
+}
+
 /** Lists the changed regions, unusual ones first.
  *  @param {any} parts elements of the panel
- *  @param {(region: any) => void} open */
+ *  @param {(name: string) => void} open */
 export async function fillChanges(parts, open) {
     const {base, moment, usual} = grid;
     if (!base || !moment) return;
-    if (!parts.regions.tHead) setText(parts.found, "comparing …");
     const {regions, unnamed_bytes, has_usual} = await fetchCached("changes", {
         ...comparisonParams(),
         ...(usual ? {usual: usual.file} : {}),
     });
     const excess = (/** @type {any} */ region) => region.pages - Math.max(0, region.usual_pages);
-    const sorted = regions.toSorted(
+    const sorted = mergeParts(regions).sort(
         (/** @type {any} */ a, /** @type {any} */ b) =>
             Number(isUnusual(b)) - Number(isUnusual(a)) || excess(b) - excess(a) || b.bytes - a.bytes,
     );
-    setText(parts.found, `${clock(base.ms)} → ${clock(moment.ms)}`);
+    setText(parts.found, `${dateTime(base.ms)} → ${dateTime(moment.ms)}`);
     fillTable(
         parts.regions,
         ["Region", ">Bytes", ">Share", ">Before"],
@@ -60,7 +105,7 @@ export async function fillChanges(parts, open) {
                 {
                     text: escapeText(region.name),
                     go: () => {
-                        open(region);
+                        open(region.name);
                     },
                 },
                 bytes(region.bytes),
@@ -81,12 +126,12 @@ export async function fillChanges(parts, open) {
 }
 
 /** Formats bytes as a quoted string if they are printable, else in hexadecimal.
- *  @param {string} digits the first bytes, in hexadecimal
+ *  @param {string} digits the first bytes, in hexadecimal; empty if all bytes are zero
  *  @param {number} length total number of bytes */
 function bytesText(digits, length) {
     const values = digits.match(/../g)?.map((two) => parseInt(two, 16)) ?? [],
         end = values.findLastIndex((value) => value !== 0) + 1;
-    if (end === 0) return length > 1 ? "zeros" : "0";
+    if (!digits) return length > 1 ? "zeros" : "0";
     const is_text = end > 2 && values.slice(0, end).every((value) => value >= 32 && value < 127),
         more = length > values.length ? "…" : "";
     return is_text
@@ -96,14 +141,10 @@ function bytesText(digits, length) {
 
 /** Lists the changed byte ranges of a region.
  *  @param {any} parts
- *  @param {any} region
+ *  @param {string} name
  *  @param {(address: number) => void} show */
-async function fillRanges(parts, region, show) {
-    const {places, is_cut} = await fetchCached("places", {
-        ...comparisonParams(),
-        address: String(region.at),
-        length: String(region.bytes),
-    });
+async function fillRanges(parts, name, show) {
+    const {places, is_cut} = await fetchCached("places", {...comparisonParams(), name});
     setText(
         parts.found,
         is_cut ? `the first ${places.length} places` : `${places.length} place${places.length === 1 ? "" : "s"}`,
@@ -139,8 +180,13 @@ async function fillKeys(parts, name) {
             .join(", ")}; ${count(same)} the same`,
     );
     setText(parts.remark, all > entries.length ? `These are the first ${entries.length}.` : "");
-    const value = (/** @type {any} */ {id, key}, /** @type {string | null} */ text, /** @type {string} */ at) =>
-        text === null ? "–" : valueCell(text, escapeText(key), {kind: "dict", name, id, at});
+    const value = (/** @type {any} */ entry, /** @type {string} */ side, /** @type {string} */ at) => {
+        const {id, key, before_type, after_type} = entry,
+            type = before_type && after_type && before_type !== after_type ? `${entry[`${side}_type`]}: ` : "";
+        return entry[side] === null
+            ? "–"
+            : valueCell(type + entry[side], escapeText(key), {kind: "dict", name, id, at});
+    };
     fillTable(
         parts.entries,
         ["Key", "Before", "After"],
@@ -148,29 +194,75 @@ async function fillKeys(parts, name) {
             key: entry.id,
             cells: [
                 {text: escapeText(entry.key), title: escapeText(entry.key)},
-                value(entry, entry.before, from),
-                value(entry, entry.after, to),
+                value(entry, "before", from),
+                value(entry, "after", to),
             ],
         })),
     );
 }
 
-/** Shows the differences in one region: by key if it is a dictionary at both moments, else by byte range.
+/** Names the rows that differ, such as "3, 10–19". @param {number[][]} ranges the first ones @param {number} rows */
+function describeRows(ranges, rows) {
+    const shown = ranges.slice(0, RANGES),
+        more = rows - shown.reduce((sum, [first, last]) => sum + last - first + 1, 0);
+    const list = shown.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
+    return `In ${exact(rows)} ${rows === 1 ? "row" : "rows"}: ${list}${more ? `, and ${exact(more)} more` : ""}.`;
+}
+
+/** Lists the changed elements of an array. Returns false if the region is no array at either moment.
+ *  @param {any} parts @param {string} name */
+async function fillElements(parts, name) {
+    const {before, after, comparable, elements, changed, changed_rows, ranges, values} = await fetchCached(
+        "array-changes",
+        {...comparisonParams(), name},
+    );
+    if (!before && !after) return false;
+    const [was, is] = [before, after].map((array) =>
+        array ? describeArray(escapeText(array.type), array.shape) : "no such array",
+    );
+    const shapes = was === is && comparable ? "" : `Before: ${was}. After: ${is}. `;
+    if (!comparable) {
+        setText(parts.found, before && after ? "another type or shape" : before ? "dropped" : "created");
+        setText(parts.about, shapes);
+        return true;
+    }
+    setText(parts.found, `${exact(changed)} of ${exact(elements)} elements ${changed === 1 ? "differs" : "differ"}`);
+    setText(
+        parts.about,
+        `${shapes && `${shapes}Only the rows of both are compared. `}${changed ? describeRows(ranges, changed_rows) : ""}`,
+    );
+    const listed = new Set(values.map((/** @type {any} */ value) => value.index)).size;
+    setText(parts.remark, changed > listed ? `These are the first ${listed}.` : "");
+    fillTable(
+        parts.entries,
+        changed ? ["Index", ">Before", ">After"] : [],
+        values.map((/** @type {any} */ value, /** @type {number} */ i) => ({
+            key: String(i),
+            cells: [`[${value.index}] ${value.field}`.trim(), value.before, value.after].map((text) => ({
+                text: escapeText(text),
+                title: escapeText(text),
+            })),
+        })),
+    );
+    return true;
+}
+
+/** Shows the differences in one region: by element for an array, by key if it is a dictionary at both moments, and
+ *  else by byte range.
  *  @param {any} parts
- *  @param {any} region
+ *  @param {string} name
  *  @param {string | null} dictionary its name
  *  @param {(address: number) => void} show */
-export async function fillRegion(parts, region, dictionary, show) {
-    if (!parts.entries.tHead) setText(parts.found, "comparing …");
+export async function fillRegion(parts, name, dictionary, show) {
     if (dictionary === null) {
-        await fillRanges(parts, region, show);
+        if (!(await fillElements(parts, name))) await fillRanges(parts, name, show);
         return;
     }
     try {
         await fillKeys(parts, dictionary);
     } catch (error) {
         // the dictionary may not have existed at one of the two times
-        await fillRanges(parts, region, show);
+        await fillRanges(parts, name, show);
         setText(parts.remark, `These are bytes, because the keys cannot be compared: ${errorText(error)}`);
     }
 }

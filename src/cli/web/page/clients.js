@@ -4,6 +4,11 @@ import {grid, fetchJson} from "./grid.js";
 import {bytes, count, el, fillTable, heading, plural, setText, table, escapeText} from "./text.js";
 
 const ROWS = 200;
+const COUNTING =
+    "These are the bytes of memory that requests read or changed, also where a node did the arithmetic. " +
+    "The overview counts bytes on the network instead. Neither counts direct reads of shared memory.";
+
+/** @typedef {"traffic" | "read" | "written"} Order */
 
 /** Returns the label for a connection's user and program. @param {any} connection */
 const programOf = ({user, program}) => `${user ? `${user}, ` : ""}${program ?? "unknown"}`;
@@ -14,20 +19,21 @@ const processOf = ({address, process_id}) =>
 /** Groups connections by name, sums their traffic, and sorts the groups.
  *  @param {any[]} connections
  *  @param {(connection: any) => string} nameOf
- *  @param {"read" | "written"} order */
+ *  @param {Order} order */
 export function sumTraffic(connections, nameOf, order) {
-    /** @type {Map<string, {name: string, connections: any[], read: number, written: number}>} */
+    /** @type {Map<string, {name: string, connections: any[], read: number, written: number, traffic: number}>} */
     const sums = new Map();
     for (const connection of connections) {
         const name = nameOf(connection),
-            sum = sums.get(name) ?? {name, connections: [], read: 0, written: 0};
+            sum = sums.get(name) ?? {name, connections: [], read: 0, written: 0, traffic: 0};
         sum.connections.push(connection);
         sum.read += connection.rate.read_bytes;
         sum.written += connection.rate.written_bytes;
+        sum.traffic = sum.read + sum.written;
         sums.set(name, sum);
     }
     return [...sums.values()].sort(
-        (a, b) => b[order] - a[order] || b.read + b.written - a.read - a.written || a.name.localeCompare(b.name),
+        (a, b) => b[order] - a[order] || b.traffic - a.traffic || a.name.localeCompare(b.name),
     );
 }
 
@@ -38,13 +44,13 @@ export function createClientsTab() {
         more = el("p", {className: "muted small"}),
         expanded = new Set();
     let /** @type {any[] | null} */ connections = null,
-        /** @type {"read" | "written"} */ order = "written";
+        /** @type {Order} */ order = "traffic";
     const cellsOf = (/** @type {ReturnType<typeof sumTraffic>[number]} */ sum) => [
         count(sum.connections.length),
         `${bytes(sum.written)}/s`,
         `${bytes(sum.read)}/s`,
     ];
-    const orders = /** @type {const} */ (["written", "read"]).map((value) =>
+    const orders = /** @type {const} */ (["traffic", "written", "read"]).map((value) =>
         el(
             "button",
             {
@@ -91,6 +97,7 @@ export function createClientsTab() {
             el("div", {className: "seg", role: "radiogroup", ariaLabel: "Order"}, orders),
             programs,
             more,
+            el("p", {className: "muted small"}, COUNTING),
         ],
         draw,
         load: async () => {

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The Data tab: regions and locks, the contents of one region, or what differs between two moments. */
 import {createArrayView, describeArray} from "./array.js";
-import {fillChanges, fillRegion} from "./changes.js";
+import {fillChanges, fillRegion, whileComparing} from "./changes.js";
 import {grid, fetchJson} from "./grid.js";
+import {createLockView, drawLocks} from "./locks.js";
 import {showRange} from "./map.js";
 import {createRowsView} from "./rows.js";
 import {confirmRestore} from "./snapshots.js";
@@ -12,12 +13,12 @@ import {
     clock,
     count,
     createFilter,
+    dateTime,
     el,
     fillTable,
     heading,
     hex,
     setText,
-    formatSeconds,
     table,
     escapeText,
     baseName,
@@ -37,15 +38,20 @@ const listing = {filter: "", order: "Name", page: 0};
 
 /** @typedef {import("./grid.js").Region} Region @typedef {import("./text.js").View} View */
 /** Callbacks that the panel gives to the tab.
- *  @typedef {{select: (region: Region | null) => void, showByte: (address: number) => void, reload: () => void,
+ *  @typedef {{select: (name: string | null) => void, refreshRegions: () => void, arrayState: () => {index: string, field: number},
+ *  setArrayState: (state: {index?: string, field?: number}, is_typing: boolean) => void,
+ *  showByte: (address: number) => void, reload: () => void,
  *  showOnMap: (from: number, end: number) => void}} Navigation */
 
 /** Returns the kind of structure that the region's name implies, or null. The contents are not checked.
- *  @param {Region} region */
+ *  @param {{name: string, type: string | null}} region */
 const structureOf = ({name, type}) =>
     /** @type {"dict" | "jobs" | "log" | null} */ (
         type ? null : (/^(dict|jobs|log)\//.exec(baseName(name))?.[1] ?? null)
     );
+
+/** @param {string} name */
+const findRegion = (name) => grid.regions.find((region) => region.name === name);
 
 /** Returns a region and, if it is a split dictionary, its other parts. @param {Region} region */
 const partsOf = (region) => [region, ...grid.regions.filter(({part_of}) => part_of === region.name)];
@@ -62,16 +68,17 @@ function kindOf(region, parts = partsOf(region)) {
     const {structure} = region;
     if (parts.some((part) => part.structure?.damaged)) return "▲ damaged";
     if (structure) return structure.kind === "queue" ? "jobs" : structure.kind;
-    return structureOf(region) ? "unknown" : region.type ? "array" : "bytes";
+    return structureOf(region) ? "unknown" : region.type ? describeArray(region.type, region.shape) : "bytes";
 }
 
-/** Returns a structure's name without the region's prefix, such as "dict/". @param {Region} region */
-const structureName = (region) => region.name.slice(region.name.indexOf("/") + 1);
+/** Returns a structure's name without the region's prefix, such as "dict/". @param {string} name */
+const structureName = (name) => name.slice(name.indexOf("/") + 1);
 
-/** @param {Region} region @param {Navigation} navigation */
-function openRegion(region, navigation) {
-    showRange(region.at, region.end);
-    navigation.select(region);
+/** @param {string} name @param {Navigation} navigation */
+function openRegion(name, navigation) {
+    const region = findRegion(name);
+    if (region) showRange(region.at, region.end);
+    navigation.select(name);
 }
 
 /* ---- all regions ---- */
@@ -86,6 +93,8 @@ function listRegions() {
         ]),
     );
     for (const [name, {region, size, entries}] of all) {
+        const array = name.endsWith(".dtype") ? all.get(name.slice(0, -".dtype".length)) : undefined;
+        if (array?.region.type === "records") all.delete(name); // it only lists that array's fields
         const whole = region.part_of === null ? undefined : all.get(region.part_of);
         if (whole === undefined) continue;
         whole.size += size;
@@ -94,36 +103,6 @@ function listRegions() {
         all.delete(name);
     }
     return [...all.values()];
-}
-
-/** Draws the locks and their holders, sorted by number of waiters. @param {any} locks_table @param {any[]} locks */
-function drawLocks(locks_table, locks) {
-    fillTable(
-        locks_table,
-        ["Lock", "Held by", ">For", ">Waiting"],
-        locks
-            .toSorted((a, b) => b.waiting - a.waiting || b.total - a.total)
-            .map((lock) => {
-                const [first] = lock.holders,
-                    holder = (/** @type {any} */ one) =>
-                        escapeText(one.user ? `${one.name}, ${one.user}` : one.name, 100);
-                const more = lock.total > 1 ? ` and ${lock.total - 1} more` : "",
-                    all = lock.holders.map(holder).join("\n");
-                return {
-                    key: lock.name,
-                    cells: [
-                        {text: escapeText(lock.name), title: lock.shared ? "shared" : ""},
-                        first
-                            ? {text: `${holder(first)}${more}`, title: all}
-                            : lock.unclaimed
-                              ? "its holder is expected back"
-                              : "free",
-                        first ? formatSeconds(first.held_ms / 1000) : "",
-                        count(lock.waiting),
-                    ],
-                };
-            }),
-    );
 }
 
 /** Describes what a user with rights by name sees, and its quota. Returns "" for other users. */
@@ -153,7 +132,7 @@ function regionCells({region, size, entries, parts}, is_lock, navigation) {
         for (let node = Math.floor(at / grid.node_bytes); node * grid.node_bytes < end; node++) nodes.add(node);
     }
     const go = () => {
-        openRegion(region, navigation);
+        openRegion(region.name, navigation);
     };
     return [
         {text: name, title: name, go},
@@ -213,7 +192,12 @@ function createRegionList(navigation) {
         regions = table("Regions"),
         held = el("span"),
         locks_table = table("Locks"),
-        locks_box = el("div", {className: "after", hidden: true}, heading("Locks", held), locks_table),
+        locks_box = el(
+            "div",
+            {className: "after", hidden: true},
+            heading("Locks", held),
+            el("div", {className: "locks"}, locks_table),
+        ),
         quota = el("p", {className: "muted small"}),
         controls = createListControls(draw);
     function draw() {
@@ -247,10 +231,10 @@ function createRegionList(navigation) {
         );
         locks_box.hidden = locks.length === 0;
         setText(held, `${locks.filter((lock) => lock.total).length} held`);
-        drawLocks(locks_table, locks.filter(matches));
+        drawLocks(locks_table, locks.filter(matches), (name) => openRegion(name, navigation));
     }
     return {
-        nodes: [controls.node, heading("Structures and regions", caption), quota, regions, locks_box],
+        nodes: [controls.node, locks_box, heading("Structures and regions", caption), quota, regions],
         draw,
         problem: () =>
             grid.regions_problem &&
@@ -286,8 +270,8 @@ const backButton = (label, navigation) =>
 
 /** Creates the button that restores the region to the shown moment, or to the earlier one of a comparison. Returns null
  *  in the live view.
- *  @param {Region} region */
-function restoreButton(region) {
+ *  @param {string} name */
+function restoreButton(name) {
     const moment = grid.base ?? grid.moment;
     return moment
         ? el(
@@ -301,107 +285,102 @@ function restoreButton(region) {
                       disabled: !grid.write,
                       title: grid.write ? "" : READ_ONLY,
                       onclick: () => {
-                          confirmRestore(moment, baseName(region.name));
+                          confirmRestore(moment, baseName(name));
                       },
                   },
-                  `Bring it back as it was at ${clock(moment.ms)}`,
+                  `Bring it back as it was at ${dateTime(moment.ms)}`,
               ),
           )
         : null;
 }
 
-/** Creates the view of one region's contents. @param {Region} region @param {Navigation} navigation @returns {View} */
-function createRegionView(region, navigation) {
+/** Creates the view of one region's contents. @param {string} name @param {Navigation} navigation @returns {View} */
+function createRegionView(name, navigation) {
     const caption = el("span"),
         place = el("p", {className: "muted small"}),
-        structure = structureOf(region);
-    const rows = structure
-        ? createRowsView(structure, structureName(region), caption, navigation.reload)
-        : region.type
-          ? createArrayView(region.name, navigation.reload)
-          : null;
-    // look the region up again: it may have been selected at another point in time, or been dropped or moved since
+        region = findRegion(name),
+        structure = structureOf(region ?? {name, type: null}),
+        lock = region && !structure && !region.type ? createLockView(name) : null;
+    const contents = structure
+        ? createRowsView(structure, structureName(name), caption, navigation.reload)
+        : region?.type
+          ? createArrayView(region, navigation)
+          : lock;
+    // look the region up again: it may have been dropped or moved since
     const draw = () => {
-        const current = grid.regions.find((one) => one.name === region.name);
-        const absent = grid.regions_ms
-            ? `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.`
-            : "";
+        const current = findRegion(name),
+            absent = `There ${grid.moment ? "was no such region at this time" : "is no such region now"}.`;
         const advice =
-            structure || current?.type
-                ? ""
-                : ". These are bytes without a structure that mcomp knows: the map shows them.";
-        const type = current?.type ? ` of ${describeArray(current)}` : "";
-        setText(place, current ? `${kindOf(current)}${type}, ${extentOf(current)}${advice}` : absent);
+            lock?.isLock() === false
+                ? ". These are bytes without a structure that mcomp knows: the map shows them."
+                : "";
+        const kind = current?.type
+            ? `array of ${describeArray(current.type, current.shape)}`
+            : lock?.isLock() && "lock";
+        setText(
+            place,
+            current ? `${kind || kindOf(current)}, ${extentOf(current)}${advice}` : grid.regions_ms ? absent : "",
+        );
     };
     const actions = backButton("‹ All regions", navigation),
         onclick = () => {
-            const {at, end} = grid.regions.find((one) => one.name === region.name) ?? region;
-            navigation.showOnMap(at, end);
+            const current = findRegion(name);
+            if (current) navigation.showOnMap(current.at, current.end);
         };
     actions.append(el("button", {type: "button", className: "do", onclick}, "Show on the map"));
     return {
         nodes: [
             actions,
-            heading(escapeText(region.name, Infinity), caption),
+            heading(escapeText(name, Infinity), caption),
             place,
-            ...(rows?.nodes ?? []),
-            restoreButton(region),
+            ...(contents?.nodes ?? []),
+            restoreButton(name),
         ],
         draw,
-        load: rows?.load,
+        load: contents?.load,
+        isOutdated: () => !structure && findRegion(name)?.id !== region?.id,
     };
 }
 
 /* ---- comparison ---- */
 
 /** Creates the view of the differences between two points in time.
- *  @param {Region | null} region
+ *  @param {string | null} name of a region
  *  @param {Navigation} navigation
  *  @returns {View} */
-function createComparison(region, navigation) {
+function createComparison(name, navigation) {
     const parts = {
         found: el("span"),
+        about: el("p", {className: "about"}),
         regions: table("Changed regions"),
         entries: table("What differs"),
         remark: el("p", {className: "muted small", role: "status"}),
     };
-    if (region) {
+    if (name !== null) {
+        const dictionary = structureOf({name, type: null}) === "dict" ? structureName(name) : null;
         return {
             nodes: [
                 backButton("‹ All changes", navigation),
-                heading(escapeText(region.name), parts.found),
+                heading(escapeText(name), parts.found),
+                parts.about,
                 parts.entries,
                 parts.remark,
-                restoreButton(region),
+                restoreButton(name),
             ],
-            load: () =>
-                fillRegion(
-                    parts,
-                    region,
-                    structureOf(region) === "dict" ? structureName(region) : null,
-                    navigation.showByte,
-                ),
+            load: () => whileComparing(parts, () => fillRegion(parts, name, dictionary, navigation.showByte)),
         };
     }
-    const select = (/** @type {any} */ {name, address_str, length_str}) => {
-        const at = Number(address_str),
-            size = Number(length_str);
-        openRegion(
-            {name, at, end: at + size, bytes: size, structure: null, type: null, shape: null, part_of: null},
-            navigation,
-        );
-    };
     return {
         nodes: [heading("Changed", parts.found), parts.regions, parts.remark],
-        load: () => fillChanges(parts, select),
+        load: () => whileComparing(parts, () => fillChanges(parts, (region) => openRegion(region, navigation))),
     };
 }
 
 /** Creates the Data tab.
- *  @param {Region | null} region the selected region
+ *  @param {string | null} name of the selected region
  *  @param {Navigation} navigation
  *  @returns {View} */
-export function createDataTab(region, navigation) {
-    if (grid.base) return createComparison(region, navigation);
-    return region ? createRegionView(region, navigation) : createRegionList(navigation);
+export function createDataTab(name, navigation) {
+    if (grid.base) return createComparison(name, navigation);
+    return name === null ? createRegionList(navigation) : createRegionView(name, navigation);
 }

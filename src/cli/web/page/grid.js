@@ -25,8 +25,11 @@ function storeToken() {
  *  changes. */
 export function initToken() {
     storeToken();
-    globalThis.addEventListener("hashchange", () => {
-        if (storeToken()) location.reload();
+    globalThis.addEventListener("hashchange", (event) => {
+        if (!storeToken()) return;
+        // keep the view, which may come from a shared link
+        if (location.hash.length < 2) history.replaceState(null, "", new globalThis.URL(event.oldURL).hash || "#");
+        location.reload();
     });
 }
 
@@ -69,7 +72,7 @@ export const post = (path, values) => request(path, values, "POST");
 /** Fetches a binary response. @param {string} path @param {Record<string, string>} values */
 export const fetchBinary = async (path, values) => new Uint8Array(await (await request(path, values)).arrayBuffer());
 
-/** @typedef {{name: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any,
+/** @typedef {{name: string, id: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any,
  *  part_of: string | null,
  *             is_read_only?: boolean}} Region */
 /** A snapshot, or a point in time that the journals cover (`round` is then 0). `bytes` is the size of the snapshot
@@ -154,8 +157,8 @@ export const comparisonParams = () => (grid.base && grid.moment ? {from: grid.ba
 export function setMoments(moment, base, usual) {
     if (moment !== grid.moment) {
         Object.assign(grid, {regions: [], regions_ms: 0, regions_problem: "", is_moment_missing: false});
-        grid.problems.delete("moment");
     }
+    grid.problems.delete("moment");
     grid.problems.delete("memory");
     Object.assign(grid, {moment, base, usual});
     notify("regions");
@@ -164,30 +167,34 @@ export function setMoments(moment, base, usual) {
 }
 
 /** Returns a warning if a moment's data is much older than its time. Throws if the moment cannot be read.
- *  @param {Moment} moment */
-async function checkMoment(moment) {
+ *  @param {Moment} moment @param {string} subject of the warning */
+async function checkMoment(moment, subject) {
     const {time_ms} = (await fetchJson("moment", {at: moment.file}, true)).items;
     return moment.ms - time_ms > STALE_MOMENT_MS
-        ? `This is the grid at ${dateTime(time_ms)}, the last moment before ${dateTime(moment.ms)} that the journal has.`
+        ? `${subject} is the grid at ${dateTime(time_ms)}, the last moment before ${dateTime(moment.ms)} that the journal has.`
         : "";
 }
 
-async function loadRegions() {
-    const {moment} = grid;
+/** Fetches the regions of the shown moment, and checks the moments. */
+export async function loadRegions() {
+    const {moment, base} = grid;
     let warning = "",
         problem = "",
         is_missing = moment !== null,
         regions = null;
     try {
-        warning = moment ? await checkMoment(moment) : "";
+        warning = moment ? await checkMoment(moment, base ? "B" : "This") : "";
         is_missing = false;
+        const about_base =
+            base && (await checkMoment(base, "A").catch((error) => `No data for A: ${errorText(error)}`));
+        warning = [about_base, warning].filter(Boolean).join(" ");
         const {items} = await fetchJson("regions", moment ? {at: moment.file} : {}, true);
         regions = items.regions;
         if (!moment) grid.quota = items.quota ?? null;
     } catch (error) {
         problem = `${moment && is_missing ? `No data for ${dateTime(moment.ms)}` : "The regions cannot be listed"}: ${errorText(error)}`;
     }
-    if (moment !== grid.moment) return;
+    if (moment !== grid.moment || base !== grid.base) return;
     if (regions) {
         grid.regions_ms = now();
         grid.regions = regions.map((/** @type {any} */ region) => {
@@ -195,11 +202,12 @@ async function loadRegions() {
                 size = Number(region.length_str);
             return {
                 name: region.name,
+                id: region.id,
                 at,
                 end: at + size,
                 bytes: size,
                 structure: region.structure,
-                type: region.type ?? null,
+                type: region.type_name ?? null,
                 shape: region.shape,
                 part_of: region.part_of ?? null,
                 is_read_only: region.access === "read-only",

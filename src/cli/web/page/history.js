@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The timeline's background: activity, events, and the interval that the journals cover. */
 import {fetchJson, now, repeat} from "./grid.js";
-import {errorText, plural, escapeText} from "./text.js";
-
-const START_GAP_MS = 10000; // node starts within this interval are merged into one event
+import {errorText, escapeText} from "./text.js";
 
 /** @typedef {{text: string, is_outage: boolean, from_ms: number, to_ms: number}} GridEvent */
 
@@ -11,36 +9,13 @@ const START_GAP_MS = 10000; // node starts within this interval are merged into 
 let activity = {end_ms: 0, step_ms: 0, values: /** @type {(number | null)[]} */ ([])};
 /** @type {GridEvent[]} */
 let recorded = [];
-/** @type {GridEvent[]} */
-let starts = [];
 
 /** `start_ms` is the oldest time that the journals cover, or 0 if there is none or it is unknown. `problem` has the
  *  reason if it is unknown. */
 export const journal = {start_ms: 0, problem: ""};
 
 /** Returns all known events, newest first. */
-export const listEvents = () => [...recorded, ...starts].sort((a, b) => b.from_ms - a.from_ms);
-
-/** Derives start events from the nodes' uptimes. They may predate `mcomp web`. @param {any[]} statuses */
-function findStarts(statuses) {
-    /** @type {{ms: number, nodes: number[]}[]} */
-    const groups = [];
-    for (const {node, uptime_ms} of statuses
-        .filter((status) => "uptime_ms" in status)
-        .sort((a, b) => b.uptime_ms - a.uptime_ms)) {
-        const ms = now() - uptime_ms,
-            last = groups.at(-1);
-        if (last && ms - last.ms < START_GAP_MS) last.nodes.push(node);
-        else groups.push({ms, nodes: [node]});
-    }
-    return groups.map(({ms, nodes}) => {
-        const text = `${nodes.length > 1 ? plural(nodes.length, "node") : `node ${nodes[0]}`} started`;
-        // Reuse the known time of the event, since cached responses vary in age.
-        const from_ms =
-            starts.find((event) => event.text === text && Math.abs(event.from_ms - ms) < START_GAP_MS)?.from_ms ?? ms;
-        return {text, is_outage: false, from_ms, to_ms: from_ms};
-    });
-}
+export const listEvents = () => recorded.toSorted((a, b) => b.from_ms - a.from_ms);
 
 /** Keeps the history current. Returns a function that refreshes the activity at once.
  *  @param {() => number} oldest returns the time at the left end of the timeline
@@ -53,7 +28,6 @@ export function pollHistory(oldest, changed) {
             Object.assign(journal, {start_ms: 0, problem: errorText(error)});
         }
         changed();
-        starts = findStarts((await fetchJson("status", {}, true).catch(() => ({items: []}))).items);
         return 5000;
     });
     return repeat("history", async () => {

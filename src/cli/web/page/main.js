@@ -13,6 +13,7 @@ import {
     setProblem,
 } from "./grid.js";
 import {pollHealth} from "./health.js";
+import {initLocation} from "./location.js";
 import {
     addressAtScreen,
     centreAddress,
@@ -36,14 +37,14 @@ import {
 } from "./map.js";
 import {pollSoon, colouredBy, pollMemory, memory} from "./memory.js";
 import {drawPanel, initPanel, openTab, rebuildPanel, shown} from "./panel.js";
-import {$, bytes, createFilter, dateTime, el, hex, errorText, setText, escapeText} from "./text.js";
+import {goToAddress, initSearch, suggestNames} from "./search.js";
+import {$, bytes, dateTime, el, hex, errorText, setText, swatch, escapeText} from "./text.js";
 import {drawActions, initSnapshots} from "./snapshots.js";
-import {drawTime, goTo, initTimeline, timelineCallbacks} from "./time.js";
+import {drawTime, initTimeline, timelineCallbacks} from "./time.js";
 
 const MODES = {time: "Last write", writes: "Writes", changed: "Changes"};
 const TYPING_MS = 1200,
     CLICK_PX = 5,
-    SUGGESTIONS = 50,
     RECONNECT_MS = 3000;
 
 /* ---- breadcrumbs and legend ---- */
@@ -78,13 +79,6 @@ function drawCrumbs() {
             el("button", {type: "button", onclick: step.go}, step.name),
         ]),
     );
-}
-
-/** Creates one entry of the legend. @param {string} colour @param {string} text @param {string} [name] CSS class */
-function swatch(colour, text, name = "") {
-    const square = el("i", {className: "swatch"});
-    square.style.background = colour;
-    return el("span", {className: name}, square, text);
 }
 
 function drawLegend() {
@@ -162,8 +156,6 @@ mapCallbacks.moved = () => {
 };
 mapCallbacks.drawn = drawLegend;
 
-/* ---- search ---- */
-
 const ADVICE = "Click for the bytes. Type an address to go there.";
 
 /** @param {number} address */
@@ -173,81 +165,38 @@ function selectByte(address) {
     $("say").textContent = describeAddress(address);
 }
 
-/** Shows why a search failed. @param {string} reason empty to clear the message */
-function showSearchError(reason) {
-    setProblem("action", reason);
-}
-
-/** Offers the first names that contain the search text. */
-function suggestNames() {
-    const matches = createFilter($("search").value),
-        names = grid.regions
-            .filter(matches)
-            .slice(0, SUGGESTIONS)
-            .map((region) => region.name),
-        places = $("places");
-    // update the options only if they changed, since that closes an open list
-    if (places.drawn !== names.join()) places.replaceChildren(...names.map((value) => el("option", {value})));
-    places.drawn = names.join();
-}
-
-/** Goes to an address, a time such as "@16:44", or a region whose name contains the text. @param {string} text */
-function search(text) {
-    const requested = text.trim(),
-        number = /^(0x)?[0-9a-f]+$/i.test(requested) ? parseInt(requested, 16) : NaN;
-    const region =
-        grid.regions.find((one) => one.name === requested) ??
-        (Number.isNaN(number) || !/^0x/i.test(requested) ? grid.regions.find(createFilter(requested)) : undefined);
-    showSearchError("");
-    if (!requested || (requested.startsWith("@") && goTo(requested.slice(1).trim()))) return;
-    if (region) {
-        shown.region = region;
-        showRange(region.at, region.end);
-        if (shown.tab === "bytes") selectByte(region.at);
-        else openTab("data");
-    } else if (number < grid.total) {
-        showRange(number - (number % 256), number - (number % 256) + 256);
-        selectByte(number);
-    } else if (requested.startsWith("@")) {
-        showSearchError("Write a time as @16:44:10 or @-5min. It must be in the past.");
-    } else if (!grid.regions_ms) {
-        showSearchError(
-            grid.regions_problem ||
-                `There is no region with ${escapeText(requested, 60)} so far: the list is still being loaded.`,
-        );
-    } else {
-        showSearchError(
-            `There is no region with ${escapeText(requested, 60)}${grid.quota ? " that you may see" : ""}, and no such address.`,
-        );
-    }
-}
-
 /* ---- keyboard ---- */
 
-let typed = "",
-    /** @type {any} */ typing = null;
+/** The address being typed. After "0x", its digits are a whole number; otherwise they are the first of grid.digits. */
+const typed = {digits: "", has_prefix: false, timer: /** @type {any} */ (null)};
 
-/** Appends a digit to the address being typed, and zooms into the square that it selects. @param {string} digit */
-function typeDigit(digit) {
-    const digits_left = grid.digits - typed.length - 1,
-        next = parseInt(`${typed}${digit}` || "0", 16) * 16 ** digits_left;
-    if (next >= grid.total) return;
-    typed += digit;
-    const box = $("typed");
-    box.hidden = false;
-    box.textContent = `0x${typed}${"·".repeat(grid.digits - typed.length)}`;
-    const size = Math.max(256, 16 ** digits_left),
-        end = Math.min(grid.total, next + size);
-    showRange(next, end);
-    clearTimeout(typing);
-    if (typed.length === grid.digits) {
-        selectByte(next);
-        typed = "";
+/** Ends the typing. Goes to the address if it is complete. */
+function finishAddress() {
+    const {digits, has_prefix} = typed,
+        address = parseInt(has_prefix ? digits : digits.padEnd(grid.digits, "0"), 16);
+    clearTimeout(typed.timer);
+    Object.assign(typed, {digits: "", has_prefix: false});
+    $("typed").hidden = true;
+    try {
+        setProblem("action", "");
+        if (digits && (has_prefix || digits.length === grid.digits || address >= grid.total)) goToAddress(address);
+    } catch (error) {
+        setProblem("action", errorText(error));
     }
-    typing = setTimeout(() => {
-        typed = "";
-        box.hidden = true;
-    }, TYPING_MS);
+}
+
+/** Appends a character to the address being typed, and zooms into the square that it selects. @param {string} key */
+function typeAddress(key) {
+    Object.assign(typed, key === "x" ? {digits: "", has_prefix: true} : {digits: typed.digits + key});
+    const {digits, has_prefix} = typed,
+        left = grid.digits - digits.length,
+        from = parseInt(digits, 16) * 16 ** left;
+    $("typed").hidden = false;
+    $("typed").textContent = `0x${digits}${has_prefix ? "" : "·".repeat(left)}`;
+    if (!has_prefix && from < grid.total) showRange(from, Math.min(grid.total, from + Math.max(256, 16 ** left)));
+    clearTimeout(typed.timer);
+    if (left === 0 && !has_prefix) finishAddress();
+    else typed.timer = setTimeout(finishAddress, TYPING_MS);
 }
 
 /** Handles the page's keyboard shortcuts. @param {KeyboardEvent} event */
@@ -261,11 +210,12 @@ function onKey(event) {
     else if (event.key === "-") zoom(0.5);
     else if (event.key === "Backspace") zoom(0.25);
     else if (event.key === "Home") showAll();
+    else if (event.key === "Enter" && typed.has_prefix) finishAddress();
     else if (event.key === "Enter" && centreAddress() >= 0) selectByte(centreAddress());
     else if (event.key === "m") {
         const names = Object.keys(MODES);
         colourBy(names[(names.indexOf(memory.requested.by) + 1) % names.length]);
-    } else if (/^[0-9a-f]$/.test(event.key)) typeDigit(event.key);
+    } else if (/^[0-9a-fx]$/i.test(event.key)) typeAddress(event.key.toLowerCase());
     else return;
     event.preventDefault();
     $("say").textContent = describeAddress(centreAddress());
@@ -438,11 +388,8 @@ async function main() {
             $("search").focus();
         }
     });
-    $("find").onsubmit = (/** @type {Event} */ event) => {
-        event.preventDefault();
-        search($("search").value);
-    };
-    $("search").oninput = suggestNames;
+    initSearch();
+    initLocation();
     $("in").onclick = () => {
         zoom(2);
     };

@@ -115,23 +115,6 @@ function highlightDifferences(number, other) {
     for (let i = 0; i < PAGE; i++) page.lit[i] = page.bytes[i] === other[i] ? 0 : Infinity;
 }
 
-/** Reads [address, length] ranges inside regions, at the shown moment. Gives null for each that cannot be read.
- *  @param {number[][]} ranges */
-export async function fetchRanges(ranges) {
-    const pageOf = (/** @type {number} */ address) => Math.floor(address / PAGE);
-    const needed = ranges.map(([at, length]) =>
-        Array.from({length: pageOf(at + length - 1) - pageOf(at) + 1}, (_, i) => pageOf(at) + i),
-    );
-    const pages = [...new Set(needed.flat())].sort((a, b) => a - b);
-    const found = await fetchBinary("bytes", {pages: toRanges(pages).join(","), ...momentParams()});
-    const statusAt = (/** @type {number} */ page) => pages.indexOf(page) * (PAGE + 1);
-    return ranges.map(([at, length], n) =>
-        needed[n].some((page) => found[statusAt(page)] === PAGE_UNKNOWN)
-            ? null
-            : Uint8Array.from({length}, (_, i) => found[statusAt(pageOf(at + i)) + 1 + ((at + i) % PAGE)]),
-    );
-}
-
 async function fetchPages() {
     const pages = [...new Set([...memory.requested.pages, memory.selected_page ?? []].flat())].sort((a, b) => a - b);
     if (!pages.length) return;

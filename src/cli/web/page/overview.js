@@ -39,8 +39,12 @@ const CHARTS = [
         of: (/** @type {any} */ second) => second.p99_ns,
         text: (/** @type {number} */ ns) => (ns ? formatNanoseconds(ns) : "–"),
     }, // 0 means that there were no requests
-    {name: "Into the grid", of: (/** @type {any} */ second) => total(second, "bytes_in_per_s"), text: byteRate},
-    {name: "Out of it", of: (/** @type {any} */ second) => total(second, "bytes_out_per_s"), text: byteRate},
+    {
+        name: "Network, into the grid",
+        of: (/** @type {any} */ second) => total(second, "bytes_in_per_s"),
+        text: byteRate,
+    },
+    {name: "Network, out of it", of: (/** @type {any} */ second) => total(second, "bytes_out_per_s"), text: byteRate},
 ];
 /** Columns that are shown only if the grid uses the feature. */
 const OPTIONAL = [

@@ -4,7 +4,7 @@
 import {createBytesTab} from "./bytes.js";
 import {createClientsTab} from "./clients.js";
 import {createDataTab} from "./data.js";
-import {grid, now, sleep, whenVisible} from "./grid.js";
+import {grid, loadRegions, now, sleep, whenVisible} from "./grid.js";
 import {showRange} from "./map.js";
 import {pollSoon, memory} from "./memory.js";
 import {createOverviewTab} from "./overview.js";
@@ -19,15 +19,29 @@ const RELOAD_MS = 2000,
 /** The panel's selection. */
 export const shown = {
     tab: "overview",
-    /** @type {import("./grid.js").Region | null} the region open in the Data tab */ region: null,
+    /** @type {string | null} the name of the region that is open in the Data tab */ region: null,
+    /** Where that array's table of elements starts, as typed. */ index: "",
+    /** The number of that array's field whose summary is shown. */ field: 0,
     /** The address shown in the Map tab. */ address: 0,
 };
 
+/** `changed` is called when `shown` may have changed. Its argument is true while the user types.
+ *  @type {{changed: (is_typing?: boolean) => void}} */
+export const panelCallbacks = {changed: () => {}};
+
 /** @type {import("./data.js").Navigation} */
-const navigation = {
+export const navigation = {
     select: (region) => {
-        shown.region = region;
+        Object.assign(shown, {region, index: "", field: 0});
         rebuildPanel();
+    },
+    arrayState: () => shown,
+    setArrayState: (state, is_typing) => {
+        Object.assign(shown, state);
+        panelCallbacks.changed(is_typing);
+    },
+    refreshRegions: () => {
+        void loadRegions();
     },
     showByte: (address) => {
         shown.address = address;
@@ -69,6 +83,10 @@ let current = createTabState({nodes: []}),
 /** Redraws the open tab without fetching. */
 export function drawPanel() {
     const {view, notice, error, warning, loaded_ms, loading_ms} = current;
+    if (view.isOutdated?.()) {
+        rebuildPanel();
+        return;
+    }
     const failure = error || (loading_ms && now() - loading_ms > SLOW_MS ? "Waiting for a response." : "");
     const text =
         view.problem?.() ||
@@ -99,6 +117,8 @@ async function reload() {
 /** Rebuilds the open tab. */
 export function rebuildPanel() {
     const body = $("body");
+    if (!Object.hasOwn(TABS, shown.tab)) shown.tab = "overview";
+    panelCallbacks.changed();
     current = createTabState(TABS[shown.tab].create());
     body.replaceChildren(current.notice, ...current.view.nodes.filter(Boolean));
     memory.is_visible = shown.tab === "bytes" || (shown.tab === "data" && grid.base !== null);
@@ -131,6 +151,7 @@ export function initPanel() {
                     role: "tab",
                     onclick: () => {
                         openTab(tab);
+                        if (tab === "bytes") $("map").focus();
                     },
                 },
                 label,

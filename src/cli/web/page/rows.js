@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The contents of a dictionary, a job queue or an event log, page by page. */
-import {post, grid, fetchJson, momentParams, now} from "./grid.js";
+import {post, grid, fetchJson, momentParams, now, setProblem} from "./grid.js";
 import {
     READ_ONLY,
     clock,
     dateTime,
     el,
+    exact,
     fillTable,
     errorText,
     setText,
@@ -14,11 +15,30 @@ import {
     escapeText,
 } from "./text.js";
 
+const VERBS = {
+    retry: {
+        verb: "Retry",
+        doing: "Retrying",
+        done: "retried",
+        path: "retry",
+        effect: "Workers run each of them again.",
+    },
+    remove: {
+        verb: "Remove",
+        doing: "Removing",
+        done: "removed",
+        path: "remove-failed",
+        effect: "They are deleted with their values and errors, and never run.",
+    },
+};
 const STATES = ["failed", "taken", "waiting", "delayed"];
 // a prefix search may read the whole dictionary, so it is repeated only after this multiple of its duration
 const SEARCH_PAUSE_FACTOR = 100;
 // if a long queue is refreshed less often than this, the page shows the time of its data
 const STALE_MS = 3000;
+// after an action, rows move under the pointer, so their buttons stay disabled for this long
+const SETTLE_MS = 1000;
+const LONG_KEY = 24; // a key with more characters may be cut off
 
 /** Escapes text for a <pre> element, keeping its line breaks. @param {string} text */
 const escapeLines = (text) =>
@@ -176,14 +196,27 @@ function createPager(reload, labels) {
 
 /** The part of a listing that depends on the kind of structure. `filter` returns extra query parameters. `draw` shows a
  *  page, and returns its caption and a remark.
- *  @typedef {{controls: any[], filter: () => Record<string, string>, draw: (page: any, entries: any) => [string,
- *  string]}} Listing @typedef {(query: Record<string, string>, restart: () => void, reload: () => void) => Listing}
+ *  @typedef {{controls: any[], footer?: any, filter: () => Record<string, string>, draw: (page: any, entries: any) => [string,
+ *  string]}} Listing @typedef {(query: Record<string, string>, restart: () => void, reload: () => void, redraw: () => void) => Listing}
  *  ListingFactory */
+
+/** Returns the cells of a dictionary's entry. @param {Record<string, string>} query @param {any} row */
+function entryCells(query, row) {
+    const key = escapeText(row.key),
+        left = "calls_left" in row ? `${exact(row.calls_left)} ${row.calls_left === 1 ? "call" : "calls"} left; ` : "",
+        value = valueCell(left + row.value, key, {...query, id: row.id});
+    return [
+        key.length > LONG_KEY ? {text: key, title: key, go: value.expand} : key,
+        value,
+        row.type,
+        row.left_ms ? formatSeconds(row.left_ms / 1000) : "",
+    ];
+}
 
 /** @type {ListingFactory} */
 function createDictListing(query, restart) {
     let parameter = "prefix";
-    const hint = "Find keys";
+    const hint = "Find keys by their start";
     const search = el("input", {
         className: "search",
         placeholder: hint,
@@ -192,8 +225,23 @@ function createDictListing(query, restart) {
         autocomplete: "off",
         oninput: restart,
     });
+    const [limit, period] = ["Limit, such as 10", "Period, such as 60s"].map((label) =>
+        el("input", {className: "search", placeholder: label, ariaLabel: label, autocomplete: "off", oninput: restart}),
+    );
+    const limiter = el(
+        "div",
+        {className: "limiter", hidden: true},
+        el(
+            "span",
+            {className: "muted small"},
+            "The grid does not store a limiter's settings. To see the calls left, enter",
+        ),
+        limit,
+        period,
+    );
     const choose = (/** @type {string} */ value) => {
         parameter = value;
+        search.placeholder = value === "prefix" ? hint : "Find one key";
         for (const button of buttons) button.setAttribute("aria-checked", String(button.value === value));
         restart();
     };
@@ -221,100 +269,94 @@ function createDictListing(query, restart) {
         controls: [
             search,
             el("div", {className: "seg", role: "radiogroup", ariaLabel: "How keys are matched"}, buttons),
+            limiter,
         ],
-        filter: () => /** @type {Record<string, string>} */ (search.value ? {[parameter]: hexOf(search.value)} : {}),
+        filter: () => ({
+            ...(search.value ? {[parameter]: hexOf(search.value)} : {}),
+            ...(limit.value && period.value ? {limit: limit.value.trim(), period: period.value.trim()} : {}),
+        }),
         draw: ({rows, next}, entries) => {
+            limiter.hidden &&= !rows.some((/** @type {any} */ row) => row.type === "limit");
             fillTable(
                 entries,
-                ["Key", "Value", ">Ends in"],
-                rows.map((/** @type {any} */ row) => ({
-                    key: row.id,
-                    cells: [
-                        escapeText(row.key),
-                        valueCell(row.value, escapeText(row.key), {...query, id: row.id}),
-                        row.left_ms ? formatSeconds(row.left_ms / 1000) : "",
-                    ],
-                })),
+                ["Key", "Value", "Type", ">Ends in"],
+                rows.map((/** @type {any} */ row) => ({key: row.id, cells: entryCells(query, row)})),
             );
             const searched = search.value && parameter === "prefix" ? `Searched at ${clock(now())}.` : "";
             return [
                 `${rows.length} shown${next ? ", more follow" : ""}`,
-                search.value && !rows.length ? `There is no such key. ${searched}` : searched,
+                search.value && !rows.length
+                    ? `There is no such key${searched && ": none starts like this"}. ${searched}`
+                    : searched,
             ];
         },
     };
 }
 
+/** Asks whether to retry or remove the jobs that have failed so far, and passes that selection to `act`.
+ *  @param {string} name of the queue @param {string} verb @param {string} effect @param {(selection: string) => void} act */
+async function confirmAllFailed(name, verb, effect, act) {
+    const {selection, count} = await (await post("select-failed", {name})).json();
+    confirmChange(
+        `${verb} ${exact(count)} failed ${count === 1 ? "job" : "jobs"} of ${escapeText(name)}?`,
+        `${effect} Jobs that fail from now on are not affected.`,
+        `${verb} ${exact(count)}`,
+        () => act(selection),
+    );
+}
+
 /** Creates the controls that retry and remove failed jobs.
  *  @param {string} name of the queue
- *  @param {() => void} reload */
-function createJobActions(name, reload) {
+ *  @param {{restart: () => void, reload: () => void, redraw: () => void}} list */
+function createJobActions(name, list) {
     let is_busy = false,
-        failed = 0;
-    const problem = el("p", {className: "notice", role: "alert"}),
-        result = el("p", {className: "muted small", role: "status"});
-    const access = () => ({
-        disabled: is_busy || !grid.write || grid.moment !== null,
+        settling = 0;
+    const result = el("p", {className: "result", role: "status"});
+    const access = (is_in_row = true) => ({
+        disabled: is_busy || (is_in_row && settling > 0) || !grid.write || grid.moment !== null,
         title: grid.write ? "" : READ_ONLY,
     });
-    const change = async (/** @type {"retry" | "remove"} */ action, /** @type {string} */ number = "") => {
-        is_busy = !number;
-        update(failed);
-        setText(problem, "");
-        setText(result, is_busy ? "Working …" : "");
-        try {
-            const response = await (number
-                ? post({retry: "retry", remove: "remove-failed"}[action], {name, number})
-                : post(`${action}-all-failed`, {name}));
-            const done = {retry: "retried", remove: "removed"}[action],
-                count = (await response.json())[done];
-            setText(
-                result,
-                number
-                    ? `Job ${number} was ${done}.`
-                    : `${count.toLocaleString("en")} failed ${count === 1 ? "job was" : "jobs were"} ${done}.`,
-            );
-        } catch (error) {
-            setText(result, "");
-            setText(problem, `▲ ${number ? `Job ${number}: ` : ""}${errorText(error)}`);
-        }
+    /** Runs one action at a time. Its error goes to the banner, which is always in view.
+     *  @param {string} progress @param {string} subject of an error @param {() => Promise<string | void>} work */
+    const run = async (progress, subject, work) => {
+        is_busy = true;
+        list.redraw();
+        setProblem("action", "");
+        setText(result, `${progress} …`);
+        const outcome = await work().catch((error) => setProblem("action", `${subject}: ${errorText(error)}`));
+        setText(result, outcome ?? "");
         is_busy = false;
-        update(failed);
-        reload();
+        settling++;
+        list.redraw();
+        setTimeout(() => {
+            settling--;
+            list.redraw();
+        }, SETTLE_MS);
     };
-    const bulkButton = (
-        /** @type {"retry" | "remove"} */ action,
-        /** @type {string} */ verb,
-        /** @type {string} */ effect,
-    ) =>
-        el(
-            "button",
-            {
-                type: "button",
-                className: "do",
-                onclick: () => {
-                    confirmChange(
-                        `${verb} all failed jobs of ${escapeText(name)}?`,
-                        `Failed now: ${failed.toLocaleString("en")}. ${effect}`,
-                        `${verb} all`,
-                        () => {
-                            void change(action);
-                        },
-                    );
-                },
-            },
-            `${verb} all failed`,
-        );
-    const bulk = el(
-        "div",
-        {className: "actions", hidden: true},
-        bulkButton("retry", "Retry", "Workers run each of them again."),
-        bulkButton("remove", "Remove", "They are deleted with their values and errors, and never run."),
-    );
-    const update = (/** @type {number} */ count) => {
-        failed = count;
+    const change = (/** @type {keyof typeof VERBS} */ action, /** @type {string} */ number) =>
+        run(`${VERBS[action].doing} job ${number}`, `Job ${number}`, async () => {
+            await post(VERBS[action].path, {name, number}).finally(list.reload);
+            return `Job ${number} was ${VERBS[action].done}.`;
+        });
+    const changeAll = (/** @type {keyof typeof VERBS} */ action, /** @type {string} */ selection) =>
+        run(`${VERBS[action].doing} the failed jobs`, "Failed jobs", async () => {
+            const {done} = VERBS[action],
+                {[done]: count, skipped} = await (
+                    await post(`${action}-all-failed`, {selection}).finally(list.restart)
+                ).json();
+            const others = skipped ? ` Skipped, because they had changed meanwhile: ${exact(skipped)}.` : "";
+            return `${exact(count)} failed ${count === 1 ? "job was" : "jobs were"} ${done}.${others}`;
+        });
+    const bulkButton = (/** @type {keyof typeof VERBS} */ action) => {
+        const {verb, effect} = VERBS[action],
+            ask = () => confirmAllFailed(name, verb, effect, (selection) => void changeAll(action, selection));
+        const onclick = () => void run("Counting the failed jobs", "Failed jobs", ask);
+        return el("button", {type: "button", className: "do", onclick}, `${verb} all failed`);
+    };
+    const bulk = el("div", {className: "actions", hidden: true}, bulkButton("retry"), bulkButton("remove"));
+    const update = (/** @type {number} */ failed) => {
         bulk.hidden = failed === 0;
-        for (const button of bulk.children) Object.assign(button, access());
+        for (const button of bulk.children) Object.assign(button, access(false));
     };
     const cells = (/** @type {string} */ number) => [
         {
@@ -339,13 +381,13 @@ function createJobActions(name, reload) {
             },
         },
     ];
-    return {nodes: [bulk, problem, result], update, cells};
+    return {bulk, result, update, cells};
 }
 
 /** @type {ListingFactory} */
-function createJobListing(query, restart, reload) {
+function createJobListing(query, restart, reload, redraw) {
     let state = "";
-    const actions = createJobActions(query.name, reload);
+    const actions = createJobActions(query.name, {restart, reload, redraw});
     const buttons = ["", ...STATES].map((value) =>
         el(
             "button",
@@ -364,7 +406,7 @@ function createJobListing(query, restart, reload) {
     );
     const jobRows = (/** @type {any} */ job) => {
         const open = (/** @type {string} */ preview) => valueCell(preview, `Job ${job.id}`, {...query, id: job.id});
-        const cells = [job.id, job.state, String(job.attempts), open(job.value)];
+        const cells = [job.id, job.state, String(job.attempts), {...open(job.value), title: job.type}];
         return job.state !== "failed"
             ? [{key: job.id, cells: [...cells, "", ""]}]
             : [
@@ -375,8 +417,9 @@ function createJobListing(query, restart, reload) {
     return {
         controls: [
             el("div", {className: "seg wraps", role: "radiogroup", ariaLabel: "State of the jobs"}, buttons),
-            ...actions.nodes,
+            actions.bulk,
         ],
+        footer: actions.result,
         filter: () => /** @type {Record<string, string>} */ (state ? {state} : {}),
         draw: ({rows, counts, scanned}, entries) => {
             for (const button of buttons) {
@@ -404,13 +447,14 @@ const createLogListing = (query) => ({
         const is_empty = BigInt(last) < BigInt(first);
         fillTable(
             entries,
-            [">Number", "Time", "Value"],
+            [">Number", "Time", "Value", "Type"],
             rows.map((/** @type {any} */ row) => ({
                 key: row.id,
                 cells: [
                     row.id,
                     {text: dateTime(row.time_ms), title: new Date(row.time_ms).toJSON()},
                     valueCell(row.value, `Entry ${row.id}`, {...query, id: row.id}),
+                    row.type,
                 ],
             })),
         );
@@ -433,21 +477,25 @@ export function createRowsView(kind, name, caption, reload) {
         remark = el("p", {className: "muted small", role: "status"});
     const pager = createPager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);
     let resting = {request: "", until_ms: 0}; // the last costly request, and when to repeat it
+    let /** @type {any} */ shown_page = null;
     const restart = () => {
         resting.until_ms = 0;
         pager.reset();
         reload();
     };
-    const listing = {dict: createDictListing, jobs: createJobListing, log: createLogListing}[kind](
-        query,
-        restart,
-        () => {
-            resting.until_ms = 0;
-            reload();
-        },
-    );
+    const /** @type {Listing} */ listing = {dict: createDictListing, jobs: createJobListing, log: createLogListing}[
+            kind
+        ](
+            query,
+            restart,
+            () => {
+                resting.until_ms = 0;
+                reload();
+            },
+            () => shown_page && listing.draw(shown_page, entries),
+        );
     return {
-        nodes: [...listing.controls, remark, pager.node, entries],
+        nodes: [...listing.controls, remark, pager.node, entries, listing.footer],
         load: async (isCurrent) => {
             const values = {...query, ...listing.filter(), ...pager.query()},
                 request = JSON.stringify(values),
@@ -463,6 +511,7 @@ export function createRowsView(kind, name, caption, reload) {
                         ? start_ms + SEARCH_PAUSE_FACTOR * (performance.now() - start_ms)
                         : start_ms + (page.pause_ms ?? 0),
             };
+            shown_page = page;
             const [title, text] = listing.draw(page, entries);
             setText(caption, page.pause_ms > STALE_MS && !grid.moment ? `${title}, as of ${clock(now())}` : title);
             setText(remark, text);

@@ -11,6 +11,7 @@ import {
     errorText,
     setText,
     formatSeconds,
+    fullTime,
     escapeText,
     baseName,
 } from "./text.js";
@@ -95,23 +96,41 @@ async function findLosses(moment) {
     return losses(regions, unnamed_bytes);
 }
 
+/** Lists the regions that were created, dropped or replaced since `moment`. Counts of written pages miss that.
+ *  @param {Moment} moment */
+async function findReplacements(moment) {
+    const [before, after] = await Promise.all(
+        [{at: moment.file}, {}].map(async (values) => {
+            const {regions} = (await fetchJson("regions", /** @type {any} */ (values), true)).items,
+                whole = regions.filter((/** @type {any} */ region) => !region.part_of);
+            return new Map(whole.map((/** @type {any} */ {name, id}) => [name, id]));
+        }),
+    );
+    return [...new Set([...before.keys(), ...after.keys()])]
+        .filter((name) => before.get(name) !== after.get(name))
+        .map((name) => ({
+            name,
+            text: !before.has(name) ? "created" : after.has(name) ? "dropped and created again" : "dropped",
+        }));
+}
+
 /** Shows the writes that a restore would discard.
  *  @param {any} parts
  *  @param {Moment} moment
  *  @param {string | undefined} region */
 async function showLosses(parts, moment, region) {
     try {
-        const all = await findLosses(moment),
+        const [replaced, written] = await Promise.all([findReplacements(moment), findLosses(moment)]),
+            names = new Set(replaced.map(({name}) => name)),
+            all = [...replaced, ...written.filter(({name}) => !names.has(name))],
             losses = region ? all.filter(({name}) => baseName(name) === region) : all;
         setText(
             parts.lost,
-            losses.length
-                ? "Pages that were written to since then, and would be lost:"
-                : "Nothing was written to it since then.",
+            losses.length ? "Changes since then, which would be lost:" : "Nothing was written to it since then.",
         );
         fillTable(
             parts.losses,
-            ["Region", ">Written since"],
+            ["Region", ">Changed since"],
             losses.slice(0, LOSSES).map(({name, text}) => ({key: name, cells: [escapeText(name), text]})),
         );
         if (losses.length > LOSSES) setText(parts.more, `and ${losses.length - LOSSES} more regions`);
@@ -258,7 +277,7 @@ export function fillSnapshots(table, caption, remark) {
             key: moment.file,
             cells: [
                 {
-                    text: new Date(moment.ms).toLocaleString([], {dateStyle: "short", timeStyle: "medium"}),
+                    text: fullTime(moment.ms),
                     go: () => {
                         goToMoment(moment);
                     },

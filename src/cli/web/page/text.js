@@ -24,17 +24,33 @@ export function bytes(n) {
     return `${value >= 100 || value % 1 === 0 ? Math.round(value) : value.toPrecision(3)} ${unit}`;
 }
 
+/** Formats an integer with all its digits. @param {number} n */
+export const exact = (n) => n.toLocaleString("en");
+
+/** Rounds to significant digits, and never uses an exponent for a large number. @param {number} n @param {number} digits */
+const round = (n, digits) => (n < 10 ** digits - 0.5 ? n.toPrecision(digits) : exact(Math.round(n)));
+
 /** Formats a count for display. @param {number} n */
 export function count(n) {
-    if (n >= 1e6) return `${(n / 1e6).toPrecision(3)} M`;
-    if (n >= 1e4) return `${(n / 1e3).toPrecision(3)} k`;
-    return n >= 100 || n % 1 === 0 ? Math.round(n).toLocaleString("en") : n.toPrecision(2);
+    if (n >= 999500) return `${round(n / 1e6, 3)} M`;
+    if (n >= 1e4) return `${round(n / 1e3, 3)} k`;
+    return n % 1 === 0 ? exact(n) : round(n, 2);
 }
 
 /** Formats a duration given in nanoseconds. @param {number} ns */
 export function formatNanoseconds(ns) {
-    if (ns >= 1e9) return `${(ns / 1e9).toPrecision(3)} s`;
-    return ns >= 1e6 ? `${(ns / 1e6).toPrecision(3)} ms` : `${Math.round(ns / 1e3)} µs`;
+    if (ns >= 1e9) return `${round(ns / 1e9, 3)} s`;
+    return ns >= 1e6 ? `${round(ns / 1e6, 3)} ms` : `${Math.round(ns / 1e3)} µs`;
+}
+
+/** Converts a position in C order to an index. @param {number} position @param {number[]} shape */
+export function unravel(position, shape) {
+    const index = [];
+    for (const length of shape.toReversed()) {
+        index.unshift(position % length);
+        position = Math.floor(position / length);
+    }
+    return index;
 }
 
 /** Formats a duration given in seconds. @param {number} seconds */
@@ -47,15 +63,15 @@ export function formatSeconds(seconds) {
         : `${Math.floor(seconds / 86400)} days`;
 }
 
+/** Formats the local date and time, in a form that the commands and the search accept. @param {number} ms since 1970 */
+export const fullTime = (ms) =>
+    new Date(ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 19).replace("T", " ");
+
 /** Formats the local time of day. @param {number} ms since 1970 */
-export const clock = (ms) =>
-    new Date(ms).toLocaleTimeString([], {hour: "2-digit", minute: "2-digit", second: "2-digit"});
+export const clock = (ms) => fullTime(ms).slice(11);
 
 /** Returns the time, with the date if that is not today. @param {number} ms since 1970 */
-export const dateTime = (ms) =>
-    new Date(ms).toDateString() === new Date().toDateString()
-        ? clock(ms)
-        : new Date(ms).toLocaleString([], {dateStyle: "short", timeStyle: "medium"});
+export const dateTime = (ms) => (new Date(ms).toDateString() === new Date().toDateString() ? clock(ms) : fullTime(ms));
 
 /** Formats a count and a noun, such as "2 nodes". @param {number} n @param {string} noun */
 export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;
@@ -103,9 +119,9 @@ export function createFilter(text) {
 
 /** The contents of a tab. `draw` updates them from what the page already knows. `load` fetches more, and may return a
  *  warning; its argument returns false once a later call has superseded it. `problem` returns an error that does not
- *  come from `load`.
+ *  come from `load`. `isOutdated` returns true if the tab must be created again.
  *  @typedef {{nodes: any[], draw?: () => void, load?: (isCurrent: () => boolean) => Promise<string | void>, problem?:
- *  () => string}} View */
+ *  () => string, isOutdated?: () => boolean}} View */
 
 /** Returns the element with this id. @param {string} id @returns {any} */
 export const $ = (id) => document.getElementById(id);
@@ -129,6 +145,13 @@ export function el(tag, props = {}, ...children) {
 export const heading = (title, caption) => el("h2", {}, title, caption);
 /** Creates an empty table with an accessible label. @param {string} label */
 export const table = (label) => el("table", {ariaLabel: label});
+
+/** Creates one entry of a legend. @param {string} colour @param {string} text @param {string} [name] CSS class */
+export function swatch(colour, text, name = "") {
+    const square = el("i", {className: "swatch"});
+    square.style.background = colour;
+    return el("span", {className: name}, square, text);
+}
 
 /** Sets an element's text only if it differs, to avoid disturbing focus, selection and screen readers.
  *  @param {any} element

@@ -3,7 +3,7 @@
  *  handle selects a moment to compare with. */
 import {grid, isLive, fetchJson, listen, nodesDown, now, repeat, setMoments} from "./grid.js";
 import {drawHistory, pollHistory, journal} from "./history.js";
-import {$, clock, dateTime, el, errorText, plural, setText, formatSeconds} from "./text.js";
+import {$, clock, dateTime, el, errorText, escapeText, fullTime, plural, setText, formatSeconds} from "./text.js";
 
 const KEY = "◆ snapshot \u2002▲ event \u2002height: operations";
 const HOURS = [1 / 6, 1, 6, 24, 168],
@@ -18,8 +18,7 @@ const NICE_MS = [60, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400].map((seco
 /** @typedef {import("./grid.js").Moment} Moment */
 /** @type {Moment[]} the nodes' snapshots, oldest first */
 let moments = [];
-let hours = 1,
-    until = 0; // `until` freezes the right end while the past is shown; 0 follows the clock
+let hours = 1;
 /** Returns true if each second since `journal.start_ms` can be shown. */
 const hasJournal = () => journal.start_ms > 0;
 
@@ -35,9 +34,8 @@ export const timelineCallbacks = {compared: () => {}};
 export const snapshots = {newest_first: /** @type {Moment[]} */ ([]), is_known: false, problem: ""};
 
 const lineCanvas = () => /** @type {HTMLCanvasElement} */ ($("line"));
-const end = () => until || now();
 /** Converts a time to a position on the timeline. @param {number} ms */
-const timeToX = (ms) => EDGE + (1 - (end() - ms) / (hours * 3600000)) * (lineCanvas().clientWidth - 2 * EDGE);
+const timeToX = (ms) => EDGE + (1 - (now() - ms) / (hours * 3600000)) * (lineCanvas().clientWidth - 2 * EDGE);
 
 /* ---- drawing ---- */
 
@@ -52,14 +50,14 @@ function drawScale(context, css, wide, bottom) {
         shift = new Date().getTimezoneOffset() * 60000;
     context.fillStyle = css("strong");
     context.fillRect(EDGE, bottom, wide - 2 * EDGE, 1);
-    for (let ms = Math.ceil((end() - length - shift) / gap) * gap + shift; ms <= end(); ms += gap) {
+    for (let ms = Math.ceil((now() - length - shift) / gap) * gap + shift; ms <= now(); ms += gap) {
         const x = timeToX(ms);
         if (x < 30 || x > wide - 30) continue;
         context.fillStyle = css("strong");
         context.fillRect(x, bottom, 1, 4);
         context.fillStyle = css("muted");
         context.fillText(
-            gap >= DAY_MS ? new Date(ms).toLocaleDateString() : clock(ms).replace(/:\d\d(?=\D*$)/, ""),
+            gap >= DAY_MS ? fullTime(ms).slice(0, 10) : clock(ms).replace(/:\d\d(?=\D*$)/, ""),
             x,
             bottom + 14,
         );
@@ -73,7 +71,7 @@ function drawScale(context, css, wide, bottom) {
  *  @param {Moment | null} moment
  *  @param {string} letter */
 function drawHandle(context, css, bottom, moment, letter) {
-    const x = Math.max(EDGE, timeToX(moment?.ms ?? end()));
+    const x = Math.max(EDGE, timeToX(moment?.ms ?? now()));
     context.fillStyle = css(moment ? "accent" : isLive() && !nodesDown().length ? "ok" : "bad");
     if (letter) context.fillRect(x - 0.75, bottom - 22, 1.5, 22);
     context.beginPath();
@@ -135,7 +133,7 @@ function updateSlider(handle, moment, text) {
         "aria-valuemax": String(hasJournal() ? hours * 3600 : moments.length),
         "aria-valuenow": String(
             hasJournal()
-                ? Math.max(0, Math.round(hours * 3600 - (end() - (moment?.ms ?? end())) / 1000))
+                ? Math.max(0, Math.round(hours * 3600 - (now() - (moment?.ms ?? now())) / 1000))
                 : moment
                   ? Math.max(
                         0,
@@ -162,11 +160,13 @@ function drawClock() {
           : down
             ? `▲ ${plural(down, "node")} down`
             : "";
-    const advice = hasJournal()
-        ? "Click the line, or type @16:44:10, to go back."
-        : moments.length
-          ? "Click a snapshot to go back."
-          : "";
+    const advice = from
+        ? "Drag A and B, or type @16:40 .. @16:44."
+        : hasJournal()
+          ? "Click the line, or type @16:44:10, to go back."
+          : moments.length
+            ? "Click a snapshot to go back."
+            : "";
     setText(
         $("clock"),
         from && to ? `${dateTime(from.ms)} → ${dateTime(to.ms)}` : to ? `${dateTime(to.ms)}, ${ago(to)}` : clock(now()),
@@ -210,7 +210,6 @@ function applyHandles() {
     let {to, from} = handles;
     if (from && to && from.ms > to.ms) [from, to] = [to, from];
     Object.assign(handles, {to, from});
-    until = to ? until || now() : 0;
     if (to?.file !== grid.moment?.file || from?.file !== grid.base?.file) {
         document.documentElement.toggleAttribute("data-past", to !== null);
         setMoments(to, from, from && to ? baselineOf(from, to) : null);
@@ -225,28 +224,27 @@ function applyHandles() {
 function moveHandle(moment, at_once = true, before = false) {
     if (before) handles.from = moment ?? handles.from;
     else if (moment || !handles.from) handles.to = moment ?? null;
-    until = handles.to ? until || now() : 0;
     drawTime();
     clearTimeout(debounce);
     if (at_once) applyHandles();
     else debounce = setTimeout(applyHandles, DEBOUNCE_MS);
 }
 
-/** Returns to the live view, and ends any comparison. */
-export function goToNow() {
-    handles.from = null;
-    moveHandle(null);
+/** Shows a moment, or the present for null, and compares it with `from` unless that is null.
+ *  @param {Moment | null} to @param {Moment | null} from */
+export function showMoments(to, from) {
+    Object.assign(handles, {to, from});
+    applyHandles();
 }
+/** Returns to the live view, and ends any comparison. */
+export const goToNow = () => showMoments(null, null);
 /** Shows a snapshot, and ends any comparison. @param {Moment} moment */
-export const goToMoment = (moment) => {
-    handles.from = null;
-    moveHandle(moment);
-};
+export const goToMoment = (moment) => showMoments(moment, null);
 
 /** Returns the moment for a time, which the journals may or may not cover. @param {number} ms @returns {Moment} */
-const momentAt = (ms) => ({file: `@${(ms / 1000).toFixed(1)}`, round: 0, ms});
+const momentAt = (ms) => ({file: `@${(ms / 1000).toFixed(3)}`, round: 0, ms});
 
-/** Returns the moment nearest to `ms` that the journals cover. Its name is rounded to 0.1 s. @param {number} ms */
+/** Returns the moment nearest to `ms` that the journals cover. @param {number} ms */
 const journalMoment = (ms) => momentAt(Math.max(journal.start_ms + 100, Math.min(now() - 1000, ms)));
 
 /** Returns the moment at position `x` of the timeline: a nearby snapshot, null (now) near the right end, the exact time
@@ -260,28 +258,53 @@ function momentAtX(x, otherwise) {
     if (by && Math.abs(timeToX(by.ms) - x) < Math.min(to_now, reach)) return by;
     if (to_now < (hasJournal() ? NEAR : REACH)) return null;
     const share = Math.max(0, Math.min(1, (x - EDGE) / (lineCanvas().clientWidth - 2 * EDGE)));
-    return hasJournal() ? journalMoment(end() - (1 - share) * hours * 3600000) : otherwise;
+    return hasJournal() ? journalMoment(now() - (1 - share) * hours * 3600000) : otherwise;
 }
 
-/** Parses "-5min", "16:44:10" or "2026-02-03T16:44:10+01:00". Returns ms since 1970, or NaN. @param {string} text */
-function parseTime(text) {
-    const ago = /^-(\d+) ?(s|min|h|d)$/.exec(text),
-        clock_time = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text);
-    const units = {s: 1000, min: 60000, h: 3600000, d: DAY_MS},
-        then = new Date(now());
-    if (ago) return now() - Number(ago[1]) * units[/** @type {keyof typeof units} */ (ago[2])];
-    if (!clock_time) return /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/.test(text) ? Date.parse(text.replace(" ", "T")) : NaN;
-    then.setHours(Number(clock_time[1]), Number(clock_time[2]), Number(clock_time[3] ?? 0), 0);
-    return then.getTime() > now() ? then.setDate(then.getDate() - 1) : then.getTime();
+/** Returns the newest moment that can be compared, or undefined if there is none. */
+const latestMoment = () => (hasJournal() ? momentAt(now() - 1000) : moments.at(-1));
+
+/** Parses a past time as the commands do, but in the browser's zone. Returns ms since 1970. @param {string} text */
+async function parseTime(text) {
+    const parse = async (/** @type {number} */ near_ms) => {
+        const east = -new Date(near_ms).getTimezoneOffset(),
+            zone = `${east < 0 ? "-" : "+"}${new Date(Math.abs(east) * 60000).toISOString().slice(11, 16)}`;
+        const {value, problem} = (await fetchJson("parse-time", {text, zone}, true)).items;
+        if (problem) throw new Error(`Write a time as @16:44:10 or @-5min, or name a snapshot: ${problem}`);
+        return value;
+    };
+    const ms = await parse(now());
+    return new Date(ms).getTimezoneOffset() === new Date(now()).getTimezoneOffset() ? ms : parse(ms);
 }
 
-/** Shows the grid as it was at a time, or "now". Returns false if the text is not a past time. @param {string} text */
-export function goTo(text) {
-    const ms = parseTime(text),
-        is_past = ms > 0 && ms <= now();
-    if (text === "now") goToNow();
-    else if (is_past) moveHandle(momentAt(ms));
-    return text === "now" || is_past;
+/** Returns the moment for a time, or for a snapshot's name or label. Throws if there is none. @param {string} text */
+export async function findMoment(text) {
+    const name = text.replace(/^@\s*/, ""),
+        isNamed = (/** @type {Moment} */ moment) => moment.file === name || moment.labels?.includes(name);
+    if (!snapshots.is_known || (/^[a-z]/i.test(name) && !moments.some(isNamed))) await loadSnapshots();
+    const named = name === "newest" ? snapshots.newest_first[0] : snapshots.newest_first.find(isNamed);
+    if (named) return named;
+    if (name.endsWith(".mcsnap")) throw new Error(`The nodes have no snapshot ${escapeText(name)}`);
+    const ms = await parseTime(name),
+        precision_ms = ms % 1000 || hasJournal() ? 1 : 1000;
+    // a snapshot's time is printed without its last digits
+    return moments.findLast((moment) => moment.ms >= ms && moment.ms < ms + precision_ms) ?? momentAt(ms);
+}
+
+/** Shows the grid as it was at a time, or "now", or compares "A .. B". Throws if the text is invalid.
+ *  @param {string} text */
+export async function goTo(text) {
+    const texts = text.split(/\s*(?:\.\.|→)\s*/, 2),
+        [first, second] = await Promise.all(texts.map(async (one) => (/^@?now$/.test(one) ? null : findMoment(one))));
+    if (texts.length === 1) {
+        if (first) moveHandle(first);
+        else goToNow();
+        return;
+    }
+    const [from, to] = [first ?? latestMoment(), second ?? latestMoment()];
+    if (!from || !to) throw new Error("There is no snapshot or journal to compare with");
+    showMoments(to, from);
+    timelineCallbacks.compared();
 }
 
 /** Moves a handle with the keyboard: by seconds if there are journals, else between snapshots.
@@ -309,20 +332,18 @@ function onKey(event, before) {
     event.preventDefault();
 }
 
-/** Toggles comparison. It starts from the previous snapshot or, without one, from a minute earlier. */
+/** Toggles comparison. A past moment is compared with the latest. That one is compared with the previous snapshot or,
+ *  without one, with a minute earlier. */
 function toggleComparison() {
     if (handles.from) {
         handles.from = null;
         applyHandles();
         return;
     }
-    const to = handles.to ?? (hasJournal() ? momentAt(now() - 1000) : moments.at(-1)),
-        from = to && moments.findLast((one) => one.ms < to.ms);
+    const to = latestMoment();
     if (!to) return;
-    handles.to = to;
-    handles.from =
-        from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : (moments.find((one) => one.ms > to.ms) ?? null));
-    applyHandles();
+    const from = handles.to && handles.to.ms < to.ms ? handles.to : moments.findLast((one) => one.ms < to.ms);
+    showMoments(to, from ?? (hasJournal() ? journalMoment(to.ms - COMPARED_MS) : null));
     timelineCallbacks.compared();
 }
 
@@ -413,7 +434,7 @@ function createRangeButtons(changed) {
 
 export function initTimeline() {
     initPointer();
-    createRangeButtons(pollHistory(() => end() - hours * 3600000, drawTime));
+    createRangeButtons(pollHistory(() => now() - hours * 3600000, drawTime));
     lineCanvas().addEventListener("keydown", (event) => {
         onKey(event, false);
     });

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/web/values.h"
+#include "cli/web/contents/values.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "cli/structures/value.h"
 
 #define ELLIPSIS "\xe2\x80\xa6"
 
@@ -21,30 +21,20 @@ json_t *values_to_json_text(const void *data, size_t bytes, size_t limit)
     return json;
 }
 
-/** Returns the shortest text that parses back to the same number. */
-static json_t *format_real(double real)
-{
-    char text[32];
-    for (int digits = 15; digits <= 17; digits++) {
-        snprintf(text, sizeof text, "%.*g", digits, real);
-        if (strtod(text, NULL) == real)
-            break;
-    }
-    return json_string(text);
-}
-
 json_t *values_format(const struct mcomp_value *value, size_t limit)
 {
-    switch (value->type) {
-    case MCOMP_VALUE_INTEGER:
-        return json_sprintf("%" PRId64, value->integer);
-    case MCOMP_VALUE_REAL:
-        return format_real(value->real);
-    case MCOMP_VALUE_LIMIT:
-        return json_sprintf("limited until %" PRId64 " ms since 1970", value->integer / 1000);
-    default:
+    if (value->type != MCOMP_VALUE_INTEGER && value->type != MCOMP_VALUE_REAL && value->type != MCOMP_VALUE_LIMIT)
         return values_to_json_text(value->data, value->bytes, limit);
-    }
+    size_t bytes;
+    char *text = value_text(value, &bytes);
+    json_t *json = json_string(text);
+    free(text);
+    return json;
+}
+
+json_t *values_format_type(const struct mcomp_value *value)
+{
+    return json_string(value_type_name(value));
 }
 
 json_t *values_to_json_hex(const void *data, size_t bytes)

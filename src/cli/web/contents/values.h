@@ -18,6 +18,9 @@ json_t *values_to_json_text(const void *data, size_t bytes, size_t limit);
 /** Returns a value of any type as a JSON string, shortened as by values_to_json_text(). */
 json_t *values_format(const struct mcomp_value *value, size_t limit);
 
+/** Returns the name of a value's type as a JSON string. */
+json_t *values_format_type(const struct mcomp_value *value);
+
 /** Returns a key in hexadecimal, the form in which the page passes it back. */
 json_t *values_to_json_hex(const void *data, size_t bytes);
 

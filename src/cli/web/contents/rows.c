@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/web/rows.h"
+#include "cli/web/contents/rows.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,7 +8,8 @@
 
 #include "base/units.h"
 #include "cli/structures/job_queue.h"
-#include "cli/web/values.h"
+#include "cli/structures/value.h"
+#include "cli/web/contents/values.h"
 #include "mcomp_jobs.h"
 #include "mcomp_log.h"
 
@@ -30,6 +31,9 @@ struct row_page {
     uint64_t cursor;      /* 0 for the first page */
     uint64_t node_cursor; /* position among the failed jobs in the node's order, or 0 */
     size_t value_limit;
+    uint64_t value_bytes;     /* size of the values that the node has sent for a dictionary or log */
+    struct mcomp_dict *dict;  /* borrowed */
+    struct mcomp_limit limit; /* `most` is 0 if it is not given */
     struct mcomp_error error;
 };
 
@@ -59,15 +63,25 @@ struct dict_scan {
 
 static void add_dict_row(struct row_page *page, const struct mcomp_dict_entry *entry)
 {
-    json_array_append_new(
-        page->rows, json_pack("{s:o, s:o, s:o, s:I}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
-                              values_to_json_text(entry->key, entry->key_bytes, page->value_limit), "value",
-                              values_format(&entry->value, page->value_limit), "left_ms", (json_int_t)entry->left_ms));
+    struct mcomp_allowance allowance;
+    json_t *row = json_pack("{s:o, s:o, s:o, s:s, s:I}", "id", values_to_json_hex(entry->key, entry->key_bytes), "key",
+                            values_to_json_text(entry->key, entry->key_bytes, page->value_limit), "value",
+                            values_format(&entry->value, page->value_limit), "type", value_type_name(&entry->value),
+                            "left_ms", (json_int_t)entry->left_ms);
+    if (entry->value.type == MCOMP_VALUE_LIMIT && page->limit.most) {
+        if (mcomp_dict_peek(page->dict, entry->key, entry->key_bytes, page->limit, 1, &allowance, TIMEOUT_MS, NULL) ==
+            MCOMP_OK)
+            json_object_set_new(row, "calls_left", json_integer(allowance.left));
+        else
+            page->limit.most = 0; /* do not wait again for each row */
+    }
+    json_array_append_new(page->rows, row);
 }
 
 static int visit_dict_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_scan *scan = arg;
+    scan->page->value_bytes += entry->value.bytes;
     if (scan->seen++ < scan->page->cursor)
         return 0;
     if (json_array_size(scan->page->rows) == ROWS_MAX) {
@@ -104,6 +118,19 @@ static enum mcomp_status get_dict_entry(struct row_page *page, struct mcomp_dict
     return code == MCOMP_NOT_FOUND ? MCOMP_OK : code;
 }
 
+static bool parse_limit(const struct rows_query *query, struct mcomp_limit *limit)
+{
+    struct err ignored;
+    uint64_t most, period_ns;
+    if (!query->limit || !query->period)
+        return true;
+    if (!parse_number(query->limit, &most) || most == 0 || most > UINT32_MAX ||
+        units_parse_duration(query->period, &period_ns, &ignored) != MCOMP_OK || period_ns == 0)
+        return false;
+    *limit = (struct mcomp_limit){.count = 1, .most = (uint32_t)most, .period_ms = args_ceil_ms(period_ns)};
+    return true;
+}
+
 static enum mcomp_status list_dict(struct row_page *page)
 {
     struct mcomp_dict *dict = NULL;
@@ -111,7 +138,10 @@ static enum mcomp_status list_dict(struct row_page *page)
     size_t prefix_bytes;
     if (!parse_key(page->query->prefix ? page->query->prefix : "", prefix, &prefix_bytes))
         return reject(page, "prefix: use the start of a key, in hexadecimal");
+    if (!parse_limit(page->query, &page->limit))
+        return reject(page, "write the limit as a number of calls, and the period as in 60s or 1h");
     enum mcomp_status code = values_open_dict(page->query->grid, page->query->name, &dict, TIMEOUT_MS, &page->error);
+    page->dict = dict;
     if (code == MCOMP_OK && page->query->id)
         code = get_dict_entry(page, dict);
     else if (code == MCOMP_OK)
@@ -145,8 +175,9 @@ static unsigned job_rank(const struct mcomp_job *job)
 
 static json_t *build_job_row(const struct row_page *page, const struct mcomp_job *job)
 {
-    return json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(job->number), "state", rank_names[job_rank(job)],
-                     "attempts", (json_int_t)job->attempts, "value", values_format(&job->value, page->value_limit));
+    return json_pack("{s:o, s:s, s:s, s:I, s:o}", "id", number_text(job->number), "type", value_type_name(&job->value),
+                     "state", rank_names[job_rank(job)], "attempts", (json_int_t)job->attempts, "value",
+                     values_format(&job->value, page->value_limit));
 }
 
 /** Inserts a row for the job if it belongs on the page. Returns the row, which the page owns, or NULL. */
@@ -297,10 +328,11 @@ struct log_scan {
 static int visit_log_entry(void *arg, const struct mcomp_log_entry *entry)
 {
     struct log_scan *scan = arg;
+    scan->page->value_bytes += entry->value.bytes;
     if (entry->number <= scan->newest)
         json_array_insert_new(scan->page->rows, 0,
-                              json_pack("{s:o, s:I, s:o}", "id", number_text(entry->number), "time_ms",
-                                        (json_int_t)entry->time_ms, "value",
+                              json_pack("{s:o, s:s, s:I, s:o}", "id", number_text(entry->number), "type",
+                                        value_type_name(&entry->value), "time_ms", (json_int_t)entry->time_ms, "value",
                                         values_format(&entry->value, scan->page->value_limit)));
     return entry->number >= scan->newest;
 }
@@ -366,6 +398,8 @@ struct web_response rows_build_response(void *arg)
                             .value_limit = query->id ? SIZE_MAX : VALUES_PREVIEW_BYTES};
     page.rows = json_object_get(page.json, "rows");
     enum mcomp_status code = list_rows(&page);
+    if (page.value_bytes)
+        json_object_set_new(page.json, "pause_ms", json_integer((json_int_t)(page.value_bytes / REFRESH_BYTES_PER_MS)));
     if (code == MCOMP_OK)
         return response_from_json(200, page.json);
     json_decref(page.json);

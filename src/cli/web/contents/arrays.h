@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/** API endpoints for one array, which the parameter `name` selects.
+ *
+ *  Each response has the region's "id". It is {"missing": true} if there is no such array. The caller releases *json.
+ *  Errors: INVALID_ARGUMENT; those of array_open() and array_read(). */
+#ifndef CLI_WEB_ARRAYS_H
+#define CLI_WEB_ARRAYS_H
+
+#include <jansson.h>
+
+#include "cli/web/query.h"
+#include "mcomp.h"
+
+/** Returns array_summarize(), with a picture of the field whose number is the parameter `field`. */
+MUST_CHECK enum mcomp_status arrays_get_summary(struct mcomp *grid, const struct web_query *query, json_t **json,
+                                                struct err *err);
+
+/** Returns a page of elements that starts at the parameter `index`. The columns of its table are the values of a
+ * record, or else the last of several axes.
+ *
+ *      "axes", "columns"  the axes that the rows run through; the number of columns
+ *      "row", "column"    where the page starts
+ *      "headers", "rows"  the page: [TEXT], and [{"index": TEXT, "cells": [TEXT, or null if it is unknown]}]
+ *      "problem"          why the index is invalid, instead of the page; or why cells are unknown */
+MUST_CHECK enum mcomp_status arrays_get_elements(struct mcomp *grid, const struct web_query *query, json_t **json,
+                                                 struct err *err);
+
+#endif

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The pictures of an array's field: a heat map of all values, and a histogram. See src/cli/array/summary.h. */
+import {readColours} from "./colours.js";
+import {el, exact, setText, swatch, unravel} from "./text.js";
+
+const WIDTH = 1024, // of the canvas, which CSS scales
+    HEIGHT = 512,
+    RING = 14,
+    RINGS_MAX = 64,
+    REACH_PX = 12;
+const NOT_FINITE = "#ff1744",
+    ZERO_ROWS = "#ff9d2e";
+
+/** Returns the rectangle [x, y, width, height] of a cell, as fractions of the picture.
+ *  @param {any} picture @param {number} cell */
+function cellBox({rows, columns, cell_rows, cell_columns}, cell) {
+    const across = Math.ceil(columns / cell_columns),
+        row = Math.floor(cell / across) * cell_rows,
+        column = (cell % across) * cell_columns;
+    return [
+        column / columns,
+        row / rows,
+        Math.min(cell_columns, columns - column) / columns,
+        Math.min(cell_rows, rows - row) / rows,
+    ];
+}
+
+/** @param {CanvasRenderingContext2D} context @param {any} picture @param {string[]} ramp */
+function paint(context, picture, ramp) {
+    const across = Math.ceil(picture.columns / picture.cell_columns);
+    const fill = (/** @type {string} */ colour, /** @type {number[]} */ [x, y, wide, high]) => {
+        const [left, top] = [Math.round(x * WIDTH), Math.round(y * HEIGHT)];
+        context.fillStyle = colour;
+        context.fillRect(left, top, Math.ceil((x + wide) * WIDTH) - left, Math.ceil((y + high) * HEIGHT) - top);
+    };
+    picture.shades.forEach((/** @type {number} */ shade, /** @type {number} */ cell) => {
+        if (shade >= 0) fill(ramp[shade], cellBox(picture, cell));
+    });
+    for (const [band, count] of picture.bands) {
+        const [, y, , high] = cellBox(picture, band * across),
+            share = count / Math.round(high * picture.rows);
+        fill(ZERO_ROWS, [0, y, Math.max(0.05, share), high]);
+    }
+    for (const [cell] of picture.marks) fill(NOT_FINITE, cellBox(picture, cell));
+    // a single cell is too small to notice
+    for (const [cell] of picture.marks.length <= RINGS_MAX ? picture.marks : []) {
+        const [x, y, wide, high] = cellBox(picture, cell);
+        context.beginPath();
+        context.arc((x + wide / 2) * WIDTH, (y + high / 2) * HEIGHT, RING, 0, 2 * Math.PI);
+        Object.assign(context, {strokeStyle: "white", lineWidth: 10}).stroke();
+        Object.assign(context, {strokeStyle: NOT_FINITE, lineWidth: 5}).stroke();
+    }
+}
+
+/** Returns what is under the pointer: a nearby NaN or infinity, else a zero row of that band, else the value there.
+ *  `position` counts the field's values in C order.
+ *  @param {any} picture @param {MouseEvent} event */
+function findTarget(picture, event) {
+    const box = /** @type {HTMLElement} */ (event.target).getBoundingClientRect(),
+        [x, y] = [(event.clientX - box.left) / box.width, (event.clientY - box.top) / box.height];
+    const pick = (/** @type {number} */ share, /** @type {number} */ length) =>
+        Math.max(0, Math.min(length - 1, Math.floor(share * length)));
+    let nearest = {distance: REACH_PX, mark: /** @type {number[] | null} */ (null)};
+    for (const mark of picture.marks) {
+        const [left, top, wide, high] = cellBox(picture, mark[0]);
+        const distance = Math.hypot(
+            Math.max(0, left - x, x - left - wide) * box.width,
+            Math.max(0, top - y, y - top - high) * box.height,
+        );
+        if (distance < nearest.distance) nearest = {distance, mark};
+    }
+    if (nearest.mark) {
+        const [, nans, infinities, position] = nearest.mark;
+        return {position, text: `${exact(nans + infinities)} not finite here`};
+    }
+    const row = pick(y, picture.rows),
+        band = picture.bands.find((/** @type {number[]} */ [number]) => number === Math.floor(row / picture.cell_rows));
+    return band
+        ? {position: band[2] * picture.columns, text: `${exact(band[1])} zero ${band[1] === 1 ? "row" : "rows"} here`}
+        : {position: row * picture.columns + pick(x, picture.columns), text: ""};
+}
+
+/** Creates the heat map. @param {any} field @param {(index: number[]) => void} show is called for a click */
+export function createHeatMap(field, show) {
+    const {picture} = field,
+        {ramp} = readColours(),
+        advice = `Rows run down; a cell is the mean of ${exact(picture.cell_rows)} × ${exact(picture.cell_columns)}. Click for the elements.`,
+        hover = el("p", {className: "muted small"}, advice),
+        scale = el("canvas", {width: ramp.length, height: 1});
+    const canvas = el("canvas", {
+        className: "heat",
+        width: WIDTH,
+        height: HEIGHT,
+        role: "img",
+        ariaLabel: "Heat map of the array",
+        onclick: (/** @type {MouseEvent} */ event) => show(unravel(findTarget(picture, event).position, field.shape)),
+        onpointermove: (/** @type {MouseEvent} */ event) => {
+            const {position, text} = findTarget(picture, event);
+            setText(hover, `[${unravel(position, field.shape).join(", ")}]${text && `: ${text}`}`);
+        },
+        onpointerleave: () => setText(hover, advice),
+    });
+    paint(canvas.getContext("2d"), picture, ramp);
+    ramp.forEach((colour, i) => Object.assign(scale.getContext("2d"), {fillStyle: colour}).fillRect(i, 0, 1, 1));
+    const legend = el(
+        "div",
+        {className: "legend"},
+        picture.marks.length > 0 && swatch(NOT_FINITE, "not finite"),
+        picture.bands.length > 0 && swatch(ZERO_ROWS, "share of zero rows"),
+        picture.low !== null && el("span", {className: "scale"}, picture.low, scale, picture.high),
+    );
+    return el("div", {}, canvas, legend, hover);
+}
+
+/** Creates the histogram of the finite values. @param {any} field */
+export function createHistogram({histogram: {edges, counts}, minimum, maximum, type}) {
+    const most = Math.max(1, ...counts),
+        short = (/** @type {number} */ edge) => Number(edge.toPrecision(6));
+    const bars = counts.map((/** @type {number} */ count, /** @type {number} */ bin) => {
+        const last = bin + 1 === counts.length ? "" : "under ",
+            range = /datetime/.test(type) ? "" : ` from ${short(edges[bin])} to ${last}${short(edges[bin + 1])}`;
+        const bar = el("i", {title: `${exact(count)}${range}`});
+        bar.style.setProperty("--share", count ? `max(2px, ${(100 * count) / most}%)` : "0px");
+        return bar;
+    });
+    return el(
+        "div",
+        {},
+        el("div", {className: "histogram", role: "img", ariaLabel: "Histogram of the finite values"}, bars),
+        el("p", {className: "ends muted small"}, el("span", {}, minimum), el("span", {}, maximum)),
+    );
+}

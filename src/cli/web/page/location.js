@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Keeps the view in the address bar, so that reloading, Back and shared links work. The token is never part of it. */
+import {grid, listen, setProblem} from "./grid.js";
+import {showRange} from "./map.js";
+import {panelCallbacks, rebuildPanel, shown} from "./panel.js";
+import {errorText, hex} from "./text.js";
+import {findMoment, showMoments} from "./time.js";
+
+let restoring = 0; // number of calls of restore() in progress
+
+function encodeView() {
+    const {tab, region, index, field, address} = shown,
+        in_region = tab === "data" && region !== null;
+    const values = {
+        tab: tab === "overview" ? "" : tab,
+        region: in_region ? region : "",
+        index: in_region ? index : "",
+        field: in_region && field ? String(field) : "",
+        address: tab === "bytes" ? hex(address, grid.digits) : "",
+        from: grid.base?.file ?? "",
+        at: grid.moment?.file ?? "",
+    };
+    return new URLSearchParams(Object.entries(values).filter(([, value]) => value)).toString();
+}
+
+/** Records the view once the current event is handled, so that one action is one step back.
+ *  @param {boolean} [replaces] do not add a step */
+function record(replaces = false) {
+    if (restoring) return;
+    setTimeout(() => {
+        const view = encodeView();
+        if (!restoring && view !== location.hash.slice(1))
+            history[replaces ? "replaceState" : "pushState"](null, "", `#${view}`);
+    });
+}
+
+/** Shows the view that the address describes. */
+async function restore() {
+    const hash = location.hash,
+        values = new URLSearchParams(hash.slice(1)),
+        address = Number(values.get("address") ?? NaN),
+        is_valid = Number.isInteger(address) && address >= 0 && address < grid.total;
+    if (values.has("token")) return; // the page is about to reload
+    restoring++;
+    try {
+        const [to, from] = await Promise.all(
+            [values.get("at"), values.get("from")].map(async (name) => (name ? findMoment(name) : null)),
+        );
+        if (hash === location.hash) showMoments(to, to && from);
+    } catch (error) {
+        showMoments(null, null);
+        setProblem("action", `${errorText(error)} The present is shown instead.`);
+    }
+    if (hash === location.hash) {
+        Object.assign(shown, {
+            tab: values.get("tab") ?? "overview",
+            region: values.get("region"),
+            index: values.get("index") ?? "",
+            field: Math.max(0, parseInt(values.get("field") ?? "", 10) || 0),
+            address: is_valid ? address : 0,
+        });
+        rebuildPanel();
+        if (is_valid && address) showRange(address - (address % 256), address - (address % 256) + 256);
+    }
+    restoring--;
+    record(true);
+}
+
+export function initLocation() {
+    panelCallbacks.changed = record;
+    listen((what) => what === "moment" && record());
+    globalThis.addEventListener("popstate", () => void restore());
+    if (location.hash.length > 1) void restore();
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+/** The search field of the header. It accepts the names, addresses and times that the commands accept. */
+import {fetchJson, grid, setProblem} from "./grid.js";
+import {showRange} from "./map.js";
+import {navigation, openTab, shown} from "./panel.js";
+import {$, bytes, createFilter, el, errorText, escapeText, hex} from "./text.js";
+import {goTo} from "./time.js";
+
+const SUGGESTIONS = 50;
+
+/** Offers the first names that contain the search text. */
+export function suggestNames() {
+    const matches = createFilter($("search").value),
+        names = grid.regions
+            .filter(matches)
+            .slice(0, SUGGESTIONS)
+            .map((region) => region.name),
+        places = $("places");
+    // update the options only if they changed, since that closes an open list
+    if (places.drawn !== names.join()) places.replaceChildren(...names.map((value) => el("option", {value})));
+    places.drawn = names.join();
+}
+
+/** @param {string} name */
+const findRegion = (name) => grid.regions.find((region) => region.name === name);
+
+/** @param {string} text @returns {Promise<{value?: number, problem?: string}>} */
+const parseBytes = async (text) => (await fetchJson("parse-bytes", {text}, true)).items;
+
+/** Shows a byte on the map. Throws if the grid does not have it. @param {number} address */
+export function goToAddress(address) {
+    if (address >= grid.total)
+        throw new Error(`There is no such address: the last is ${hex(grid.total - 1, grid.digits)}`);
+    navigation.showByte(address);
+}
+
+/** @param {import("./grid.js").Region} region @param {string} [index] of an array's element */
+function goToRegion(region, index) {
+    showRange(region.at, region.end);
+    if (shown.tab === "bytes" && index === undefined) {
+        navigation.showOnMap(region.at, region.end);
+        return;
+    }
+    Object.assign(shown, {region: region.name, index: index ?? "", field: 0});
+    openTab("data");
+}
+
+/** Goes to NAME[INDEX] or NAME+OFFSET. Returns false if the text is neither. @param {string} text */
+async function goIntoRegion(text) {
+    const [, array_name, index] = /^(.+)\[([^[]*)\]$/s.exec(text) ?? [],
+        [, name, offset] = /^(.+?) *\+ *([^+]+)$/s.exec(text) ?? [];
+    const array = findRegion(array_name),
+        region = findRegion(name);
+    if (array?.type) {
+        goToRegion(array, index);
+        return true;
+    }
+    if (!region) return false;
+    const {value, problem} = await parseBytes(offset);
+    if (value === undefined) throw new Error(problem);
+    if (value >= region.bytes) throw new Error(`This offset is beyond ${name}, which has ${bytes(region.bytes)}`);
+    goToAddress(region.at + value);
+    return true;
+}
+
+/** Goes to a region, an address or a time. Throws if the text is none of them. @param {string} text */
+async function find(text) {
+    const named = findRegion(text);
+    if (named) return goToRegion(named);
+    if (text.startsWith("@")) return goTo(text);
+    if (await goIntoRegion(text)) return undefined;
+    const {value, problem} = /^\d/.test(text) ? await parseBytes(text) : {value: undefined, problem: ""};
+    if (value !== undefined) return goToAddress(value);
+    if (/^0x/i.test(text)) throw new Error(problem);
+    const similar = grid.regions.find(createFilter(text));
+    if (similar) return goToRegion(similar);
+    const missing = `There is no region with ${escapeText(text, 60)}`;
+    const reason = grid.regions_ms
+        ? `${missing}${grid.quota ? " that you may see" : ""}, and no such address or time.`
+        : grid.regions_problem || `${missing} so far: the list is still being loaded.`;
+    return goTo(text).catch(() => {
+        throw new Error(reason);
+    });
+}
+
+export function initSearch() {
+    $("search").oninput = suggestNames;
+    $("find").onsubmit = (/** @type {Event} */ event) => {
+        const text = $("search").value.trim();
+        event.preventDefault();
+        setProblem("action", "");
+        if (text) find(text).catch((error) => setProblem("action", errorText(error)));
+    };
+}
