@@ -125,7 +125,7 @@ void help_print_overview(void)
          "\n"
          "Commands:\n"
          "  Start a grid            dev, init, run\n"
-         "  Share data and work     dict, jobs, log, table, lock, limiter\n"
+         "  Share data and work     array, table, dict, jobs, log, lock, limiter\n"
          "  Read and write bytes    region, read, write, add, cas, txn, watch\n"
          "  Copy bytes and files    load, save\n"
          "  Check its health        status, doctor, copies\n"

@@ -565,14 +565,14 @@ class Advice(DevCase):
         self.assertEqual(self.output(dev, "read", "4MiB", 8), "precious")
 
     def test_its_own_connections_are_no_old_clients(self):
-        dev = self.start(*SMALL, "--copies", 2, "--data", self.directory / "data")
+        dev = self.start("--nodes", 3, "--size", "4MiB", "--copies", 2, "--data", self.directory / "data")
         with start("--json", "--connect", dev.ready["url"], "top") as top:
             try:
                 wait_until(lambda: json.loads(top.stdout.readline())["grid"], what="a survey of all processes")
                 findings = json.loads(dev.call("--json", "doctor").stdout)
             finally:
                 top.terminate()
-        self.assertEqual([one for one in findings if one["state"] != "ok" and "client" in one["text"]], [])
+        self.assertEqual([one for one in findings if one["state"] != "ok" and "client" in one["check"]], [])
 
 
 if __name__ == "__main__":

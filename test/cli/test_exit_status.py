@@ -62,7 +62,7 @@ TABLE = """
 01440 clients
 x1xxx clients end nobody
 s1sss web --listen 127.0.0.1:{port}
-01440 region create a --type f4 --shape 4
+01440 region create a --type f4 --shape 4 --node 2
 01440 array show a
 01440 dict create d
 01440 dict put d k v

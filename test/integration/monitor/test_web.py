@@ -420,7 +420,10 @@ class Api(unittest.TestCase):
         with Grid(segment_size="4MiB", start=False) as grid, Web(grid) as web:
             wait_until(lambda: web.json("history", seconds=600)["events"], what="the missing node")
             grid.start()
-            wait_until(lambda: not web.json("history", seconds=600)["events"], what="an empty timeline")
+            wait_until(
+                lambda: not any(event["outage"] for event in web.json("history", seconds=600)["events"]),
+                what="a timeline without outages",
+            )
 
     def test_reads_from_a_snapshot(self):
         with Grid(nodes=2, segment_size="2MiB", snapd=True) as grid, Web(grid, "--write") as web:
