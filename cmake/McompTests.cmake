@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Prefer the distribution's Python, which has the distribution's libraries.
-find_program(MCOMP_PYTHON python3 PATHS /usr/bin NO_DEFAULT_PATH)
+# scripts/install-deps puts the tests' libraries into one of these.
+find_program(MCOMP_PYTHON python3 PATHS ${PROJECT_SOURCE_DIR}/build/python/bin /usr/bin NO_DEFAULT_PATH)
 find_program(MCOMP_PYTHON python3)
 if(NOT MCOMP_PYTHON)
   message(FATAL_ERROR

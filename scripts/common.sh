@@ -87,6 +87,16 @@ count_build_jobs() { smallest $(($(usable_cores) + 1)) $(($(usable_memory) / 256
 # They all share one disk, hence the upper limit.
 count_test_jobs() { smallest $((4 * $(usable_cores))) $(($(free_shared_memory) / 256)) $(($(usable_memory) / 512)) 32; }
 
+# ---- the tests' Python ----
+
+python_prefix=$PWD/build/python
+
+# Succeeds if python3 has the version in .python-version, or a later one.
+has_current_python() { python3 -c "import sys; sys.exit(sys.version_info < ($(tr . , <.python-version)))" 2>/dev/null; }
+
+# Selects the Python with the libraries that scripts/install-deps took from PyPI. Fails if it took none.
+use_test_python() { [ -e "$python_prefix/installed" ] && export PATH=$python_prefix/bin:$PATH; }
+
 # ---- tools from conda-forge ----
 
 conda_prefix=$PWD/build/conda

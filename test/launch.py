@@ -14,6 +14,9 @@ def main():
     build, name, *command = sys.argv[1:]
     # Without a bytecode cache, most of a short Python program's time goes into compiling its imports.
     environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": f"{build}/pycache"}
+    environment.setdefault("MCOMP_PYTHON", sys.executable)
+    if os.path.dirname(sys.executable) != "/usr/bin":  # so that `python3` has the tests' libraries
+        environment["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), os.environ["PATH"]))
     start = time.monotonic()
     # Linux shares the CPUs equally between sessions (see "autogroup" in sched(7)). With a session for each test, one
     # that runs many busy clients cannot starve the others.

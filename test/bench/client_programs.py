@@ -161,7 +161,7 @@ def python_client(top: str = TOP) -> tuple[list[str], dict[str, str]]:
 
 def django_client() -> tuple[list[str], dict[str, str]]:
     if not os.path.isdir(tool("django-packages")):
-        run([sys.executable, "-m", "pip", "install", "--quiet", "--target", tool("django-packages"), "django==5.2.20"])
+        run([sys.executable, "-m", "pip", "install", "--quiet", "--target", tool("django-packages"), "django==6.1.4"])
     return [sys.executable, os.path.join(FOLDER, "django_cache.py")], {
         "PYTHONPATH": f"{python_client()[1]['PYTHONPATH']}:{tool('django-packages')}"
     }

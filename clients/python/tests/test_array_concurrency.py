@@ -140,7 +140,7 @@ class Concurrency(unittest.TestCase):
             self.check("small", np.dtype("i8"), 0, statement, 30, views=False)
 
     def test_each_python_recognizes_augmented_assignments(self) -> None:
-        others = filter(None, (shutil.which(f"python3.{minor}") for minor in range(9, 30)))
+        others = filter(None, (shutil.which(f"python3.{minor}") for minor in range(11, 30)))
         for python in sys.executable, *others:
             if subprocess.run([python, "-c", ""], capture_output=True, check=False).returncode == 0:
                 with self.subTest(python):

@@ -16,7 +16,7 @@ from support import PACKAGE, ROOT
 from lib import grid as real
 from lib.waiting import PATIENCE_S
 
-VERSION, DEPENDENCIES = "5.2.20", ("asgiref==3.14.0", "sqlparse==0.6.1")
+VERSION, DEPENDENCIES = "6.1.4", ("asgiref==3.14.1", "sqlparse==0.6.1")
 if os.environ.get("MCOMP_TEST_NEWEST"):
     VERSION, DEPENDENCIES = importlib.metadata.version("django"), ("asgiref", "sqlparse")
 PROGRAMS = pathlib.Path(__file__).with_name("django_programs")

@@ -98,13 +98,13 @@ except mcomp.Error as error:
 
 def pythons():
     """Those on this machine that can make environments of their own, the oldest first."""
-    names = [shutil.which(f"python3.{minor}") for minor in range(9, 30)]
+    names = [shutil.which(f"python3.{minor}") for minor in range(11, 30)]
     found = {}
     for name in [sys.executable, *filter(None, names), *pathlib.Path.home().glob(".pyenv/versions/3.*/bin/python3")]:
         done = subprocess.run([name, "-c", "import pip, sys, venv; print(*sys.version_info[:2])"], capture_output=True, text=True, check=False)
         if done.returncode == 0:
             found.setdefault(tuple(map(int, done.stdout.split())), name)
-    return [found[version] for version in sorted(found) if version >= (3, 9)]
+    return [found[version] for version in sorted(found) if version >= (3, 11)]
 
 
 class PackageCase(unittest.TestCase):

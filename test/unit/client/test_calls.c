@@ -155,7 +155,7 @@ static void word_over_two_nodes_is_refused(void **state)
 
 static void multi_one_request_for_each_node(void **state)
 {
-    uint8_t old[4] = "old!", new[4] = "new!", in[3][4] = {{0}};
+    uint8_t old[4] = {'o', 'l', 'd', '!'}, new[4] = {'n', 'e', 'w', '!'}, in[3][4] = {{0}};
     struct mcomp_range ranges[] = {
         {MCOMP_RANGE_READ, 10, 4, in[0]},
         {MCOMP_RANGE_WRITE, 10, 4, new},

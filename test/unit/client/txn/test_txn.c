@@ -57,7 +57,7 @@ static void wait_until_unprepared(void)
 
 static void one_node_costs_one_message(void **state)
 {
-    uint8_t in[8], out[8] = "12345678";
+    uint8_t in[8], out[8] = {'1', '2', '3', '4', '5', '6', '7', '8'};
     uint64_t before = 0;
     struct mcomp_txn_result result;
     struct mcomp_txn *txn = begin();
