@@ -13,7 +13,6 @@ import os
 import re
 import subprocess
 import sys
-import traceback
 import unittest
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -129,13 +128,6 @@ class Queues(unittest.TestCase):
         self.open()
         mails = self.grid.jobs("mails")
         mails.put("x")
-        print_exception = traceback.print_exception
-        # emulates the signature in Python 3.9
-        self.enterContext(
-            mock.patch(
-                "traceback.print_exception", lambda kind, value, tb, file: print_exception(kind, value, tb, file=file)
-            )
-        )
         with contextlib.redirect_stderr(io.StringIO()) as printed, self.take(mails):
             raise ValueError("no such mailbox")
         self.assertRegex(

@@ -149,6 +149,10 @@ SNAPSHOTS: dict[str, tuple[dict[str, Any], set[str]]] = {
     "round_query": ({}, MONITORS | TAKERS),
     "list": ({}, TAKERS),
     "take_snapshot": ({}, TAKERS),
+    "take_labeled": ({"name": "no label"}, TAKERS),
+    "resolve_label": ({"name": "x"}, TAKERS),
+    "delete_label": ({"name": "x"}, TAKERS),
+    "sync_labels": ({}, NODES),
 }
 
 

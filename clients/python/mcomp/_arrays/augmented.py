@@ -9,8 +9,7 @@ from opcode import opmap
 
 _SUBSCRIPTS = {opmap[name] for name in ("BINARY_SUBSCR", "BINARY_SLICE", "BINARY_OP") if name in opmap}
 # The instructions that duplicate the container and its key, or the bounds of its slice, for the later write.
-_DUPLICATES = {bytes((opmap["COPY"], 2)), bytes((opmap["COPY"], 3))} if "COPY" in opmap else set()
-_DUPLICATES |= {bytes((opmap["DUP_TOP_TWO"], 0))} if "DUP_TOP_TWO" in opmap else set()
+_DUPLICATES = {bytes((opmap["COPY"], 2)), bytes((opmap["COPY"], 3))}
 
 
 def is_augmented_assignment() -> bool:

@@ -116,8 +116,7 @@ def report_exception(text: str, error: BaseException) -> None:
         log.error("%s", text, exc_info=error)
         return
     print(f"mcomp: {text}", file=sys.stderr)
-    # the three-argument form, which Python 3.9 requires
-    traceback.print_exception(type(error), error, error.__traceback__, file=sys.stderr)
+    traceback.print_exception(error, file=sys.stderr)
 
 
 def _call_hook(method: Callable[..., None], *args: Any) -> None:

@@ -11,7 +11,6 @@ import functools
 import math
 import socket
 import ssl
-import sys
 import time
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -43,9 +42,8 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        if sys.version_info >= (3, 11):  # asyncio.run() would unset the thread's loop
-            with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
-                return runner.run(coroutine)
+        with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:  # asyncio.run() would unset the loop
+            return runner.run(coroutine)
     running: list[tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]]] = []
 
     async def run() -> T:

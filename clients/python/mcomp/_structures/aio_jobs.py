@@ -120,21 +120,15 @@ class AsyncJob(BaseJob):
 
     def _is_stray_cancellation(self, error: BaseException | None) -> bool:
         """Returns true if a worker's job has raised CancelledError although its task was not cancelled. That is a
-        failure, or the job would end one worker after another without using an attempt. Before Python 3.11, a task
-        cannot tell."""
+        failure, or the job would end one worker after another without using an attempt."""
         task = self._block_owner
-        return (
-            self._has_worker
-            and isinstance(error, asyncio.CancelledError)
-            and hasattr(task, "cancelling")
-            and not task.cancelling()
-        )
+        return self._has_worker and isinstance(error, asyncio.CancelledError) and task is not None and not task.cancelling()
 
     def _withdraw_interrupt(self) -> bool:
         """Withdraws the worker's request to cancel the task. Returns false if there was none, or if the application has
         cancelled the task, too."""
-        # Python 3.11 added uncancel()
-        return self._is_interrupted and not (hasattr(self._block_owner, "uncancel") and self._block_owner.uncancel())
+        task = self._block_owner
+        return self._is_interrupted and not (task is not None and task.uncancel())
 
     async def _leave_block(self, error: BaseException | None) -> None:
         ending = self._block_ending(error)

@@ -155,7 +155,7 @@ class AsyncWorker(BaseWorker):
     async def run(self, function: Callable[[AsyncJob], Any]) -> None:
         """Like :meth:`mcomp.Worker.run`. What the function returns is awaited, if it can be."""
         check_function(function, awaits=True)
-        jobs = self.__aiter__()  # pylint: disable=unnecessary-dunder-call  # aiter() needs Python 3.10
+        jobs = aiter(self)
         try:
             async for job in jobs:
                 async with job:

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/varint.h"
+#include "server/conn/shared_buffer.h"
 #include "server/request/data_read.h"
 #include "server/request/operations.h"
 
@@ -25,6 +26,8 @@ static const struct expected {
     {"fetch_add", "add", "fetch_add", true, false},
     {"compare_and_swap", "cas", "compare_and_swap", true, false},
     {"multi", "multi", "multi", true, false},
+    {"rows", "multi", "multi", true, false},
+    {"write_shared", "write", "write", true, false},
     {"update", "update", "transaction", true, false},
     {"reduce", "reduce", "read", true, true},
     {"status", "status", "other", false, true},
@@ -115,6 +118,7 @@ static void each_operation_has_a_row(void **state)
             continue;
         const struct expected *expected = find_expected(field->name);
         assert_true(wire_request_decode(&decoded, body, put_empty(body, field), &arena));
+        shared_buffer_resolve(body, &decoded);
         const struct operation *operation = &server_operations[decoded.op];
         if (decoded.op == WIRE_OP_NONE || !operation->name)
             fail_msg(
