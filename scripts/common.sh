@@ -92,7 +92,11 @@ count_test_jobs() { smallest $((4 * $(usable_cores))) $(($(free_shared_memory) /
 python_prefix=$PWD/build/python
 
 # Succeeds if python3 has the version in .python-version, or a later one.
-has_current_python() { python3 -c "import sys; sys.exit(sys.version_info < ($(tr . , <.python-version)))" 2>/dev/null; }
+has_current_python() {
+    local version
+    version=$(<.python-version)
+    python3 -c "import sys; sys.exit(sys.version_info < (${version/./,}))" 2>/dev/null
+}
 
 # Selects the Python with the libraries that scripts/install-deps took from PyPI. Fails if it took none.
 use_test_python() { [ -e "$python_prefix/installed" ] && export PATH=$python_prefix/bin:$PATH; }

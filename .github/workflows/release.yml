@@ -27,12 +27,20 @@ jobs:
       - name: Start Debian 12
         run: |
           docker run --detach --name mcomp-release --init --privileged --cgroupns host --shm-size 14g --env CI \
+            --env PATH=/opt/tools/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin \
             --volume /var/tmp --volume "$RUNNER_TEMP/bin:/usr/local/sbin:ro" --workdir /checkout debian:12 sleep infinity
           docker cp . mcomp-release:/checkout
-          docker exec mcomp-release sh -ec 'chown -R root: .; scripts/install-deps build test clients stubs cluster package'
+          docker exec mcomp-release sh -ec 'chown -R root: .; apt-get -q update; apt-get -q install -y ca-certificates'
+
+      - name: Install the toolchains
+        run: >-
+          docker exec mcomp-release micromamba create --quiet --yes --prefix /opt/tools --override-channels --channel conda-forge
+          "python=$(cat .python-version)" cmake=4.4 go=1.27 nodejs=26 openjdk=25 maven=3.10 rust=1.100
 
       - name: Build
-        run: docker exec mcomp-release scripts/release --tag "$GITHUB_REF_NAME"
+        run: |
+          docker exec mcomp-release scripts/install-deps build test clients stubs cluster package
+          docker exec mcomp-release scripts/release --tag "$GITHUB_REF_NAME"
 
       - name: Test
         run: |

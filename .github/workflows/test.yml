@@ -36,9 +36,7 @@ jobs:
           fetch-depth: 0 # tests take earlier releases from the history
           persist-credentials: false
 
-      - name: Install micromamba for the parts `newest` and `kubernetes`
-        if: env.STEPS
-        uses: mamba-org/setup-micromamba@v3
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
@@ -48,9 +46,15 @@ jobs:
       - name: Start Debian 12
         run: |
           docker run --detach --name mcomp-test --init --privileged --cgroupns host --shm-size 14g --env CI \
+            --env PATH=/opt/tools/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin \
             --volume /var/tmp --volume "$RUNNER_TEMP/bin:/usr/local/sbin:ro" --workdir /mcomp debian:12 sleep infinity
           docker cp . mcomp-test:/mcomp
-          docker exec mcomp-test sh -ec 'chown -R root: .; apt-get -q update; apt-get -q install -y git procps'
+          docker exec mcomp-test sh -ec 'chown -R root: .; apt-get -q update; apt-get -q install -y ca-certificates git procps'
+
+      - name: Install the toolchains
+        run: >-
+          docker exec mcomp-test micromamba create --quiet --yes --prefix /opt/tools --override-channels --channel conda-forge
+          "python=$(cat .python-version)" cmake=4.4 go=1.27 nodejs=26 openjdk=25 maven=3.10 rust=1.100
 
       - name: Run CI
         if: ${{ !env.STEPS }}

@@ -25,6 +25,7 @@ class Installation(unittest.TestCase):
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="mcomp-test-"))
         self.addCleanup(shutil.rmtree, self.directory)
         shutil.copytree(TOP / "scripts", self.directory / "scripts", ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copy(TOP / ".python-version", self.directory)
         self.bin = self.directory / "bin"
         self.bin.mkdir()
         for name in "dirname", "grep", "head", "mkdir", "rm", "sed", "tail", "uname":
