@@ -13,7 +13,7 @@ from .store import GridStore
 from .strided import Array, without_repetitions
 
 # The numbers of RowUpdate.Operation.
-BASIC = {np.add: 1, np.subtract: 2, np.multiply: 3, np.minimum: 4, np.maximum: 5}
+BASIC: dict[Any, int] = {np.add: 1, np.subtract: 2, np.multiply: 3, np.minimum: 4, np.maximum: 5}
 REAL_OPERATIONS = {**BASIC, np.true_divide: 6}
 INTEGER_OPERATIONS = {
     **BASIC,

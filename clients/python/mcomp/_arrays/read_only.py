@@ -19,10 +19,10 @@ def _as_plain(value: Any) -> Any:
     return value.view(np.ndarray) if isinstance(value, ReadOnlyCopy) else value
 
 
-class ReadOnlyCopy(np.ndarray):  # type: ignore[type-arg]
+class ReadOnlyCopy(np.ndarray):
     """A NumPy array for which ``ufunc.at()`` respects the flag. Results and pickles are plain arrays."""
 
-    def __array_ufunc__(self, ufunc: Any, method: Any, *inputs: Any, **named: Any) -> Any:
+    def __array_ufunc__(self, ufunc: Any, method: Any, /, *inputs: Any, **named: Any) -> Any:
         if method == "at" and isinstance(inputs[0], ReadOnlyCopy) and not inputs[0].flags.writeable:
             raise ValueError("the array is a read-only copy: reshape a.live() to get a view of the grid")
         return getattr(ufunc, method)(*_as_plain(inputs), **{key: _as_plain(item) for key, item in named.items()})

@@ -188,7 +188,7 @@ class Update(Request, Plan, Share):  # type: ignore[misc]
             length, addresses, operands = self.get_rows()
             data = np.ascontiguousarray(operands, self.arithmetic.operand_dtype).reshape(-1).view("u1").data
             head = self.arithmetic.fields, wire.varint(length), wire.field(b"\x2a", addresses), wire.varint(len(data))
-            self.packed = [b"%b\x20%b%b\x32%b" % head, data, self.tail][: 3 if self.tail else 2]
+            self.packed = [b"%b\x20%b%b\x32%b" % head, data, *([self.tail] if self.tail else [])]
         return self.packed
 
     def take_data(self, answer: bytes) -> bool:

@@ -33,7 +33,8 @@ def as_tuple(key: Any) -> tuple[Any, ...]:
 def without_repetitions(array: Array) -> Array:
     """Returns a view in which the broadcast axes have the length 1."""
     key: Any = (*(slice(None if stride else 1) for stride in array.strides), ...)
-    return array[key]
+    found: Array = array[key]
+    return found
 
 
 def _check_index(key: Any) -> int:

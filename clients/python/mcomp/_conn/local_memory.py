@@ -38,6 +38,7 @@ IDLE_BYTES = bytes(value for value in range(256) if not value & BUSY)
 SERVER_LOCK, VIEW_LOCK = 0, 4  # locked bytes of the file
 LOCK = struct.Struct("hhqqi4x")  # struct flock
 HUGE_PAGE_BYTES, MAP_FIXED = 2 << 20, 0x10
+ONLY_LINUX = "nodes run only on Linux"
 KEEPS_LOAD_ORDER = sys.platform == "linux" and os.uname().machine == "x86_64" and sys.maxsize >> 32 > 0
 
 
@@ -58,7 +59,8 @@ def _identify_server(header: memoryview) -> tuple[int, int, int]:
 
 def _lock(file: int, byte: int, only_tests: bool) -> bool:
     """Acquires a read lock, or returns whether a write lock excludes one."""
-    assert sys.platform == "linux"
+    if sys.platform != "linux":
+        raise OSError(ONLY_LINUX)
     import fcntl  # Windows lacks it
 
     request = LOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, byte, 1, 0)
@@ -68,7 +70,8 @@ def _lock(file: int, byte: int, only_tests: bool) -> bool:
 
 def _map(file: int, length: int) -> memoryview:
     """Maps a file read-only. With -1, reserves address space."""
-    assert sys.platform == "linux"
+    if sys.platform != "linux":
+        raise OSError(ONLY_LINUX)
     return memoryview(mmap.mmap(file, length, mmap.MAP_PRIVATE if file < 0 else mmap.MAP_SHARED, mmap.PROT_READ))
 
 
@@ -94,7 +97,8 @@ def _address_of(view: memoryview) -> int:
 def map_over(view: memoryview, file: int, offset: int) -> None:
     """Atomically replaces a mapping with a part of a file, or with zeros for -1. It stays read-only or writable. Raises
     OSError."""
-    assert sys.platform == "linux"
+    if sys.platform != "linux":
+        raise OSError(ONLY_LINUX)
     import ctypes
 
     library, address = _load_c_library(), _address_of(view)
@@ -187,6 +191,8 @@ class LocalMemory:
 
     def _find_sections(self, file: int, status: os.stat_result, hello: NodeHello) -> dict[int, int] | None:
         """Returns the sections' offsets by their kinds, or None if this is not the segment that the node has named."""
+        if sys.platform != "linux":
+            return None
         # on a secured grid, any other user could have planted the file
         is_trusted = self.config.ca is None or status.st_uid in (0, os.geteuid())
         raw = os.pread(file, HEADER_BYTES, 0)

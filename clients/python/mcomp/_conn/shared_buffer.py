@@ -26,7 +26,8 @@ class SharedBuffer:
     @staticmethod
     def send(sock: socket.socket, hello: memoryview) -> tuple[SharedBuffer | None, int]:
         """Sends a Hello with a new buffer. Returns that and the number of bytes sent, or None and 0."""
-        assert sys.platform == "linux"
+        if sys.platform != "linux":
+            return None, 0
         import fcntl  # Windows lacks it
 
         try:

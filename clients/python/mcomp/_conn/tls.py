@@ -400,7 +400,7 @@ class SecureSocket(Socket):
                 decrypted: Any = -1  # -1 means nothing to decrypt; checking first avoids an exception
                 if incoming.pending or tls.pending():
                     try:
-                        decrypted = tls.read(size - at, buffer[at:])  # type: ignore[arg-type]
+                        decrypted = tls.read(size - at, buffer[at:])
                     except ssl.SSLWantReadError:
                         pass
                     except (ssl.SSLZeroReturnError, ssl.SSLEOFError):

@@ -64,7 +64,7 @@ def _parse(text: str) -> Any:
             text = text.replace(repr(BFLOAT16), "'bfloat16'")
         except ImportError:
             warnings.warn("bfloat16 elements appear as raw bytes: pip install ml_dtypes", RuntimeWarning, stacklevel=4)
-    found = np.lib.format.descr_to_dtype(ast.literal_eval(text))  # type: ignore[no-untyped-call]
+    found = np.lib.format.descr_to_dtype(ast.literal_eval(text))
     return _align(found) if text.endswith(ALIGNED_SUFFIX) else found
 
 

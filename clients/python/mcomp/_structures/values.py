@@ -36,7 +36,8 @@ NUMPY_TYPES = {"b": bool, "i": int, "u": int, "f": float}  # by dtype.kind
 
 def from_numpy(value: Any) -> Any:
     """Returns the number or bool in a NumPy scalar, and any other object unchanged."""
-    if isinstance(value, getattr(sys.modules.get("numpy"), "generic", ())) and value.dtype.kind in NUMPY_TYPES:
+    scalar: Any = getattr(sys.modules.get("numpy"), "generic", ())
+    if isinstance(value, scalar) and value.dtype.kind in NUMPY_TYPES:
         return NUMPY_TYPES[value.dtype.kind](value)
     return value
 

@@ -74,7 +74,7 @@ class _Step(Plan, Share):  # type: ignore[misc]
         if len(answer) != self.answer_length:
             return False
         self.done, self.found = struct.unpack("<II", answer)
-        return 0 < self.done <= self.end - self.first
+        return bool(0 < self.done <= self.end - self.first)
 
     def take(self, says: Says, reason: Reason, result: Any) -> bool:  # pylint: disable=redefined-outer-name
         if says is Says.ABORTED and reason is Reason.COMPARE:
