@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import shutil
+import site
 import subprocess
 import sys
 import tempfile
@@ -206,9 +207,11 @@ class Sources(PackageCase):
 
 class OtherSystems(PackageCase):
     def test_pip_installs_it_without_a_registry(self):
-        """With the packages of the distribution, and typed for programs that use it."""
+        """With the packages that are installed, and typed for programs that use it."""
         python = self.folder / "venv" / "bin" / "python"
-        run(sys.executable, "-m", "venv", "--system-site-packages", "--without-pip", self.folder / "venv")
+        run(sys.executable, "-m", "venv", "--without-pip", self.folder / "venv")
+        (packages,) = self.folder.glob("venv/lib/*/site-packages")
+        (packages / "outer.pth").write_text("\n".join(site.getsitepackages()))
         run(python, "-m", "pip", "install", "--no-compile", "--no-index", "--no-deps", "--no-build-isolation", self.sources() / "clients/python")
         program = "import mcomp.aio, mcomp._arrays.array; print(mcomp.__file__, mcomp.__version__)"
         found = run(python, "-c", program, cwd=self.folder)

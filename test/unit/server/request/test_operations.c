@@ -79,7 +79,7 @@ static const struct expected {
     {"job_select", "job-select", "other", true, true},
     {"log_read", "log-read", "other", true, true},
     {"table_gather", "table-gather", "other", true, true},
-    {"table_step", "table-step", "transaction", true, true},
+    {"table_step", "table-step", "transaction", true, false},
     {"table_search", "table-search", "other", true, true},
     {"table_scan", "table-scan", "other", true, true},
     {"create_table", "create-region", "other", false, true},
