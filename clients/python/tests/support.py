@@ -27,3 +27,9 @@ def stopped(server):
 def without_direct_reads():
     """Returns a context in which new grids send all reads to the servers. They still use Unix sockets."""
     return mock.patch.dict(os.environ, MCOMP_LOCAL="no", MCOMP_UNIX=os.environ.get("MCOMP_UNIX") or "yes")
+
+
+def is_interrupt_point(event, function):
+    """Returns true for a profiler's event at which a test may raise an interrupt. Since Python 3.14, the return from a
+    native __enter__() is an event too, but no `with` statement survives an exception there."""
+    return event == "call" or (event == "c_return" and function.__name__ != "__enter__")

@@ -11,7 +11,7 @@ import sys
 import unittest
 from unittest import mock
 
-from support import PACKAGE
+from support import PACKAGE, is_interrupt_point
 from lib import case
 from lib import grid as real
 from lib.waiting import PATIENCE_S, wait_until
@@ -53,10 +53,10 @@ class Interrupt:
     def over(self):
         return self.left >= 0
 
-    def __call__(self, frame, event, _):
+    def __call__(self, frame, event, function):
         code = frame.f_code
         if (
-            event in ("call", "c_return")
+            is_interrupt_point(event, function)
             and code.co_filename.startswith(PACKAGE_PREFIX)
             and code.co_name not in ("__del__", "<genexpr>")
         ):

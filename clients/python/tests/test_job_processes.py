@@ -213,12 +213,12 @@ class Workers(unittest.TestCase):
         def interrupt_at(point: int) -> Any:
             points = itertools.count()
 
-            def trace(frame: Any, event: str, _: Any) -> None:
+            def trace(frame: Any, event: str, function: Any) -> None:
                 is_ours = (
                     frame.f_code.co_filename.startswith(str(support.PACKAGE / "mcomp"))
                     and frame.f_code.co_name != "<genexpr>"
                 )
-                if event in ("call", "c_return") and is_ours and next(points) == point:
+                if support.is_interrupt_point(event, function) and is_ours and next(points) == point:
                     raise KeyboardInterrupt
 
             return trace

@@ -51,14 +51,6 @@ def first(rows):
         return row
 
 
-class Signal(Interrupt):
-    """Spares the return from a native __enter__(), which Python 3.14 reports. No `with` statement survives that."""
-
-    def __call__(self, frame, event, function):
-        if event != "c_return" or function.__name__ != "__enter__":
-            super().__call__(frame, event, function)
-
-
 class Lifetime(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -165,7 +157,7 @@ class Lifetime(unittest.TestCase):
         """Before the first statement of __enter__(), the object is still an acquisition without a block."""
         for point in itertools.count():
             lock = self.lock()
-            with Signal(point) as interrupt:
+            with Interrupt(point) as interrupt:
                 try:
                     with lock:
                         pass
