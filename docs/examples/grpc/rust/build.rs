@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 fn main() -> std::io::Result<()> {
-    tonic_build::configure()
+    tonic_prost_build::configure()
         .build_server(false)
         .compile_protos(&["proto/api.proto"], &["proto"])
 }

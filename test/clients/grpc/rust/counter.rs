@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Counts jobs through the example's grid.rs. failover.py describes the arguments and the output.
-use mcomp_example::{api::operation::Kind, api::*, load_tls, Client, Grid, POLL_MS};
+use mcomp_example::{Client, Grid, POLL_MS, api::operation::Kind, api::*, load_tls};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{error::Error, time::Duration};
 

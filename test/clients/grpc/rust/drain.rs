@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Finishes jobs through the example's grid.rs. failover.py describes the arguments.
-use mcomp_example::{api::operation::Kind, api::*, Client, Grid, POLL_MS};
+use mcomp_example::{Client, Grid, POLL_MS, api::operation::Kind, api::*};
 use std::error::Error;
 
 #[tokio::main(flavor = "current_thread")]

@@ -76,6 +76,8 @@ async fn call(
         DeleteFailedJobs => delete_failed_jobs,
         AppendLog => append_log,
         ReadLog => read_log,
+        GetRows => get_rows,
+        SearchRows => search_rows,
         Transact => transact,
         Batch => batch,
         AcquireLock => acquire_lock,

@@ -4,8 +4,8 @@
 use api::{grid_service_client::GridServiceClient, operation::Kind, *};
 use hyper_util::client::legacy::connect::HttpConnector;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::{error::Error, fs, future::Future, io, mem, sync::Mutex, time::Duration};
-use tokio::time::{sleep, timeout, Instant};
+use std::{error::Error, fs, io, mem, sync::Mutex, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 use tonic::{Code, Request, Response, Status};
 
@@ -17,7 +17,7 @@ pub mod api {
 pub const POLL_MS: i32 = 5_000;
 
 const ATTEMPT: Duration = Duration::from_secs(1);
-const RETRY: Duration = Duration::from_secs(60); // must be much less than OUTCOME_TTL_MS
+const RETRY: Duration = Duration::from_mins(1); // must be much less than OUTCOME_TTL_MS
 const OUTCOME_TTL_MS: i64 = 600_000;
 const OUTCOMES_PER_DELETE: usize = 32;
 const OUTCOME_DICTIONARY: &str = "requests"; // the user needs the right to write it
@@ -128,7 +128,7 @@ impl Grid {
     /// results. After an error, the outcome is unknown.
     pub async fn transact(&self, kinds: Vec<Kind>) -> Result<TransactResponse, Status> {
         let mut random = [0; 16];
-        getrandom::getrandom(&mut random).map_err(|error| Status::internal(error.to_string()))?;
+        getrandom::fill(&mut random).map_err(|error| Status::internal(error.to_string()))?;
         let key = format!("{:032x}", u128::from_le_bytes(random));
         let operations = kinds.into_iter().map(|kind| Operation { kind: Some(kind) });
         let message = TransactRequest {

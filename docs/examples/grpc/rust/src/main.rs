@@ -7,7 +7,7 @@
 //! ```
 //!
 //! For TLS, write `https`, and add four arguments: `demo tls/ca.crt tls/user-bo.crt tls/user-bo.key`.
-use mcomp_example::{api::operation::Kind, api::*, load_tls, Client, Grid, POLL_MS};
+use mcomp_example::{Client, Grid, POLL_MS, api::operation::Kind, api::*, load_tls};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
