@@ -15,7 +15,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 TOP = HERE.parents[2]
 PROTO = TOP / "proto/mcomp/api/v1/api.proto"
 BUILD = pathlib.Path(program("mcomp")).parents[2] / "clients"
-GRPCURL = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.8.9"
+GRPCURL = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.4"
 QUICK_JVM = "-XX:TieredStopAtLevel=1"  # the optimizing compiler costs short programs more than it saves
 
 

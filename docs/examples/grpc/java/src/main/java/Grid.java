@@ -41,11 +41,7 @@ public final class Grid implements AutoCloseable {
     private final List<ManagedChannel> channels = new ArrayList<>();
     private final List<Operation> outcomeDeletes = new ArrayList<>();
     private final AtomicLong current = new AtomicLong(); // index of the channel in use, modulo their number
-    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, task -> {
-        var thread = new Thread(task, "mcomp-locks");
-        thread.setDaemon(true);
-        return thread;
-    });
+    private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, Thread.ofPlatform().name("mcomp-locks").daemon().factory());
 
     /** Connects without TLS. Give one HOST:PORT for each machine. Calls go to the first until it fails. */
     public Grid(List<String> addresses) {
@@ -167,7 +163,7 @@ public final class Grid implements AutoCloseable {
     }
 
     private boolean isTransient(StatusRuntimeException error) {
-        return TRANSIENT.contains(error.getStatus().getCode()) && !Context.current().isCancelled() && !channels.get(0).isShutdown();
+        return TRANSIENT.contains(error.getStatus().getCode()) && !Context.current().isCancelled() && !channels.getFirst().isShutdown();
     }
 
     private <T> T attempt(Deadline deadline, Function<GridServiceBlockingStub, T> call) {
