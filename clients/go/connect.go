@@ -98,13 +98,13 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 	for i := range nodes {
 		if nodes[i].Address == "" {
 			all.Add(1)
-			go func(i int) {
+			go func() {
 				defer all.Done()
 				var owner *pbWrongNode
 				if owner, fails[i] = first.queryAddress(ctx, i, hello.SegmentSize); owner != nil {
 					nodes[i] = NodeConfig{Address: owner.Address, SecondAddress: owner.SecondAddress}
 				}
-			}(i)
+			}()
 		}
 	}
 	all.Wait()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"iter"
 	"math"
 	"time"
 )
@@ -266,19 +267,17 @@ func (e *DictEntry) Decode(into any) error { return decodeValue("dict_scan", e.K
 // dictionary is modified concurrently. Iteration stops at the first error.
 //
 //	for entry, err := range sessions.All(ctx) {
-//
-// Before Go 1.23, call the returned function with a callback that returns false to stop.
-func (d *Dict) All(ctx context.Context) func(yield func(DictEntry, error) bool) {
+func (d *Dict) All(ctx context.Context) iter.Seq2[DictEntry, error] {
 	return d.Scan(ctx, "")
 }
 
 // Scan is like All, for the keys that start with prefix. The nodes filter the entries, but they have to inspect all of them.
-func (d *Dict) Scan(ctx context.Context, prefix string) func(yield func(DictEntry, error) bool) {
+func (d *Dict) Scan(ctx context.Context, prefix string) iter.Seq2[DictEntry, error] {
 	return func(yield func(DictEntry, error) bool) { d.scan(ctx, prefix, false, yield) }
 }
 
 // Keys is like Scan, but does not transfer the values.
-func (d *Dict) Keys(ctx context.Context, prefix string) func(yield func(string, error) bool) {
+func (d *Dict) Keys(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		d.scan(ctx, prefix, true, func(e DictEntry, err error) bool { return yield(e.Key, err) })
 	}

@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"reflect"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -199,7 +200,7 @@ func (b *batch) addEntries(entries any) (fail *Error) {
 }
 
 func (b *batch) addText(key, text string) *Error {
-	if !b.dict.grid.config.LenientValues && !isUTF8(text) {
+	if !b.dict.grid.config.LenientValues && !utf8.ValidString(text) {
 		return failf(InvalidArgument, "key %q: %s", key, unstorable(errNotUTF8).Text)
 	}
 	return b.addEntry(key, valueTextField, bytesOf(text))

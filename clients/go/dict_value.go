@@ -5,7 +5,6 @@ package mcomp
 import (
 	"bytes"
 	"encoding"
-	"encoding/binary"
 	"encoding/json"
 	"math"
 	"reflect"
@@ -16,25 +15,10 @@ import (
 const valueBytesMax = 16 << 20
 
 // bytesOf returns the bytes of a string without copying them. They must not be modified.
-func bytesOf(text string) []byte { return unsafe.Slice(*(**byte)(unsafe.Pointer(&text)), len(text)) }
+func bytesOf(text string) []byte { return unsafe.Slice(unsafe.StringData(text), len(text)) }
 
 // stringOf converts Value.text without copying it. Each decoded Value has its own bytes, which are never modified.
-func stringOf(text []byte) string { return *(*string)(unsafe.Pointer(&text)) }
-
-// isUTF8 is utf8.ValidString, but faster for ASCII, which matters in batches.
-func isUTF8(text string) bool {
-	const chunk, highBits = 32, 0x8080808080808080
-	if len(text) < chunk {
-		return utf8.ValidString(text)
-	}
-	le, b := binary.LittleEndian, bytesOf(text)
-	tail := (*[chunk]byte)(b[len(b)-chunk:]) // may overlap the last whole chunk
-	bits := le.Uint64(tail[:]) | le.Uint64(tail[8:]) | le.Uint64(tail[16:]) | le.Uint64(tail[24:])
-	for ; len(b) > chunk; b = b[chunk:] {
-		bits |= le.Uint64(b) | le.Uint64(b[8:16]) | le.Uint64(b[16:24]) | le.Uint64(b[24:32])
-	}
-	return bits&highBits == 0 || utf8.ValidString(text)
-}
+func stringOf(text []byte) string { return unsafe.String(unsafe.SliceData(text), len(text)) }
 
 // encodeValue converts a Go value to the typed representation that all clients share. It obeys Config.LenientValues.
 func (g *Grid) encodeValue(value any) (*pbValue, *Error) {
@@ -109,7 +93,7 @@ func encodeAny(value any, isStrict bool) (*pbValue, *Error) {
 			return encodeAny(v.Bytes(), isStrict)
 		}
 	case reflect.String:
-		if isStrict && !isUTF8(v.String()) {
+		if isStrict && !utf8.ValidString(v.String()) {
 			return nil, unstorable(errNotUTF8)
 		}
 		return &pbValue{Value: &pbValue_Text{Text: bytesOf(v.String())}}, nil

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"reflect"
+	"slices"
 	"time"
 )
 
@@ -120,7 +121,7 @@ func (d *Dict) Update(ctx context.Context, key string, into any, change func(fou
 		}
 		condition := IfVersion(entry.Version)
 		condition.keepExpiry = keepExpiry && found
-		if err = d.Put(ctx, key, updatedValue(variable), append(options[:len(options):len(options)], condition)...); !errors.Is(err, ErrVersionMismatch) {
+		if err = d.Put(ctx, key, updatedValue(variable), append(slices.Clip(options), condition)...); !errors.Is(err, ErrVersionMismatch) {
 			return err
 		}
 		if longest == conflictFirst { // Config.Timeout limits all further attempts together

@@ -4,11 +4,12 @@ package mcomp
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
 	"regexp"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -303,7 +304,7 @@ func (d *directory) decode(data []byte) *Error {
 			d.entries = append(d.entries, e)
 		}
 	}
-	sort.Slice(d.entries, func(i, j int) bool { return d.entries[i].Address < d.entries[j].Address })
+	slices.SortFunc(d.entries, func(a, b regionEntry) int { return cmp.Compare(a.Address, b.Address) })
 	return nil
 }
 

@@ -170,6 +170,14 @@ func ended(ctx context.Context) Status {
 // cancelled says in words that the caller has ended ctx, and why.
 func cancelled(ctx context.Context) string { return "the call was cancelled" + because(ctx) }
 
+// cause returns the cause with which ctx was cancelled, or nil if none was given.
+func cause(ctx context.Context) error {
+	if reason := context.Cause(ctx); reason != ctx.Err() {
+		return reason
+	}
+	return nil
+}
+
 func because(ctx context.Context) string {
 	if why := cause(ctx); why != nil {
 		return fmt.Sprintf(" (%v)", why)

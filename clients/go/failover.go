@@ -155,7 +155,7 @@ func (p *serverPair) awaitHeadStart(ctx context.Context, first int, failed <-cha
 
 // pauseIfBusy delays the next attempt after a slow refusal. That shows that the node is busy, and needs the time to take over.
 func (p *serverPair) pauseIfBusy(ctx context.Context) {
-	if busy := minDuration(time.Duration(p.refusalTime.Swap(0))*pausePerRefusal, backoffLast) - probePause; busy > 0 {
+	if busy := min(time.Duration(p.refusalTime.Swap(0))*pausePerRefusal, backoffLast) - probePause; busy > 0 {
 		pause(ctx, 1, busy, busy)
 	}
 }
@@ -392,7 +392,7 @@ func (g *watchdog) probe() {
 	defer n.grid.work.Done()
 	for tries, idle := 1, 0; ; tries++ {
 		began := time.Now()
-		other, _ := n.reach(n.grid.life, 1-c.at, minDuration(n.grid.connectTimeout(), time.Duration(tries)*probeTimeout), tries-1)
+		other, _ := n.reach(n.grid.life, 1-c.at, min(n.grid.connectTimeout(), time.Duration(tries)*probeTimeout), tries-1)
 		if other != nil {
 			n.park(other)
 			time.Sleep(drainDelay)
@@ -439,11 +439,4 @@ func (g *watchdog) finishProbe(since time.Time, idle *int) bool {
 		g.arm()
 	}
 	return true
-}
-
-func minDuration(a, b time.Duration) time.Duration {
-	if a < b {
-		return a
-	}
-	return b
 }

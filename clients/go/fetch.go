@@ -5,17 +5,19 @@ package mcomp
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"math"
 	"math/bits"
 	"os"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -307,17 +309,12 @@ func (w *snapshotWriter) flushBlock(b *snapIndexBlock) error {
 
 // commit writes the index and trailer, syncs the file, and renames it to its final path.
 func (w *snapshotWriter) commit() error {
-	var open []*snapIndexBlock
-	for _, b := range w.open {
-		open = append(open, b)
-	}
-	sort.Slice(open, func(i, j int) bool { return open[i].Node < open[j].Node })
-	for _, b := range open {
-		if err := w.flushBlock(b); err != nil {
+	for _, node := range slices.Sorted(maps.Keys(w.open)) {
+		if err := w.flushBlock(w.open[node]); err != nil {
 			return err
 		}
 	}
-	sort.Slice(w.blocks, func(i, j int) bool { return w.blocks[i].first < w.blocks[j].first })
+	slices.SortFunc(w.blocks, func(a, b writtenBlock) int { return cmp.Compare(a.first, b.first) })
 	x := &snapIndex{Chunks: w.chunks}
 	for _, b := range w.blocks {
 		x.FirstAddress, x.LastAddress = append(x.FirstAddress, b.first), append(x.LastAddress, b.last)

@@ -4,7 +4,7 @@ package mcomp
 
 import (
 	"context"
-	"math/rand"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -140,7 +140,7 @@ func (g *Grid) newNode(number int, config NodeConfig) *node {
 // greet asks one node after the other, from any on, until one answers.
 func (g *Grid) greet(ctx context.Context) (*conn, *Error) {
 	var refusal *Error // of a certificate, which may concern only one node
-	first := rand.New(rand.NewSource(time.Now().UnixNano())).Intn(len(g.nodes))
+	first := rand.IntN(len(g.nodes))
 	for i := 0; refusal == nil || i < len(g.nodes); i++ {
 		n := g.nodes[(first+i)%len(g.nodes)]
 		a, _ := n.latest()

@@ -28,7 +28,7 @@ func (g *Grid) refreshNodes(ctx context.Context) (first *Error) {
 	nodes := g.joinedNodes()
 	results := make(chan *Error, len(nodes))
 	for _, n := range nodes {
-		go func(n *node) { results <- n.queryAddedNodes(ctx) }(n)
+		go func() { results <- n.queryAddedNodes(ctx) }()
 	}
 	for range nodes {
 		fail := <-results

@@ -6,6 +6,7 @@ import (
 	"context"
 	"log"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -47,7 +48,7 @@ func (g *Grid) AddHook(hook Hook) {
 		old := g.hooks.Load()
 		hooks := []Hook{hook}
 		if old != nil {
-			hooks = append(append([]Hook(nil), *old...), hook)
+			hooks = append(slices.Clip(*old), hook)
 		}
 		if g.hooks.CompareAndSwap(old, &hooks) {
 			return

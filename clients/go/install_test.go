@@ -67,7 +67,7 @@ func (p *project) module(name, goMod, code string) {
 		p.Fatal(err)
 	}
 	os.Mkdir(filepath.Join(p.folder, name), 0o777)
-	for file, text := range map[string]string{"go.mod": "module example.com/" + name + "\ngo 1.19\n" + goMod, "go.sum": string(sums), name + ".go": code} {
+	for file, text := range map[string]string{"go.mod": "module example.com/" + name + "\ngo 1.27\n" + goMod, "go.sum": string(sums), name + ".go": code} {
 		if err := os.WriteFile(filepath.Join(p.folder, name, file), []byte(text), 0o666); err != nil {
 			p.Fatal(err)
 		}

@@ -6,8 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -143,27 +145,22 @@ var errPanic = errors.New("panic")
 // runHandler calls a worker's function with a context that is cancelled if the job is lost. A panic becomes the job's error: if it ended the process, all
 // other running jobs would lose an attempt too.
 func (j *Job) runHandler(ctx context.Context, do func(context.Context, *Job) error) (err error) {
-	returned := false // before Go 1.21, recover cannot detect panic(nil)
 	defer func() {
-		if !returned {
-			err = fmt.Errorf("%w: %v\n%s", errPanic, recover(), debug.Stack())
+		if value := recover(); value != nil {
+			err = fmt.Errorf("%w: %v\n%s", errPanic, value, debug.Stack())
 		}
 	}()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() {
-		select {
-		case <-j.Lost():
-			if !j.hold.finished.Load() { // do not cancel: a handler that finished the job itself may still have work to do
-				cancel()
-			}
-		case <-ctx.Done():
+	stop := context.AfterFunc(j.hold.life, func() {
+		if !j.hold.finished.Load() { // a handler that finished the job itself may still have work to do
+			cancel()
 		}
-	}()
+	})
+	defer stop()
 	if err = do(ctx, j); err != nil { // the error's methods may panic too, as those of a nil pointer do
 		_, _ = err.Error(), errors.Is(err, errPanic)
 	}
-	returned = true
 	return err
 }
 
@@ -213,10 +210,7 @@ func (h *jobHold) release() {
 }
 
 func (h *jobHold) renewalInterval() time.Duration {
-	if interval := h.queue.lease / jobRenewals; interval < jobRenewalMax {
-		return interval
-	}
-	return jobRenewalMax
+	return min(h.queue.lease/jobRenewals, jobRenewalMax)
 }
 
 func (h *jobHold) renewLoop() {
@@ -244,13 +238,10 @@ func (h *jobHold) renewLoop() {
 	}
 }
 
-func (g *Grid) heldJobs() (all []*jobHold) {
+func (g *Grid) heldJobs() []*jobHold {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for h := range g.held {
-		all = append(all, h)
-	}
-	return all
+	return slices.Collect(maps.Keys(g.held))
 }
 
 // releaseJobs completes or returns all held jobs on Close, so that other workers need not wait for the leases to expire.
@@ -260,7 +251,7 @@ func (g *Grid) releaseJobs() {
 	var giving sync.WaitGroup
 	for _, h := range g.heldJobs() {
 		giving.Add(1)
-		go func(h *jobHold) {
+		go func() {
 			defer giving.Done()
 			h.release()
 			if h.isDone.Load() {
@@ -268,7 +259,7 @@ func (g *Grid) releaseJobs() {
 			} else {
 				h.queue.sendUnused(ctx, h.number, h.token)
 			}
-		}(h)
+		}()
 	}
 	giving.Wait()
 }
@@ -277,27 +268,16 @@ func (g *Grid) releaseJobs() {
 
 // withGracePeriod returns a context that is cancelled `by` after ctx is done.
 func withGracePeriod(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
-	later, cancel := context.WithCancel(detachedContext{ctx})
-	go func() {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
 		select {
-		case <-ctx.Done():
-		case <-later.Done():
-			return
-		}
-		timer := time.NewTimer(by)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
+		case <-time.After(by):
 			cancel()
 		case <-later.Done():
 		}
-	}()
-	return later, cancel
+	})
+	return later, func() {
+		stop()
+		cancel()
+	}
 }
-
-// A detachedContext keeps the values of a context, but drops its deadline and cancellation.
-type detachedContext struct{ context.Context }
-
-func (detachedContext) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
-func (detachedContext) Done() <-chan struct{}                   { return nil }
-func (detachedContext) Err() error                              { return nil }

@@ -3,10 +3,11 @@
 package mcomp
 
 import (
+	"cmp"
 	"context"
 	"math"
-	"math/rand"
-	"sort"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,17 +22,9 @@ const (
 	jobBulkRequests = 16 // requests that RetryFailed and RemoveFailed keep in flight
 )
 
-// jitter has its own seed because, before Go 1.20, the global generator yields the same numbers in every process.
-var jitter = struct {
-	sync.Mutex
-	*rand.Rand
-}{Rand: rand.New(rand.NewSource(time.Now().UnixNano()))}
-
 // betweenHalfAndAll returns a random duration from longest/2 to longest, which must not be negative.
 func betweenHalfAndAll(longest time.Duration) time.Duration {
-	jitter.Lock()
-	defer jitter.Unlock()
-	return longest - time.Duration(jitter.Int63n(int64(longest/2)+1))
+	return longest - rand.N(longest/2+1)
 }
 
 // pauseAfter returns the delay before retrying a job that has been taken `attempts` times.
@@ -104,7 +97,7 @@ func (q *Queue) FailedPage(ctx context.Context, limit int, cursor uint64) (faile
 		}
 		cursor = response.GetJobScan().Next
 	}
-	sort.Slice(failed, func(i, j int) bool { return failed[i].Number < failed[j].Number })
+	slices.SortFunc(failed, func(a, b *Job) int { return cmp.Compare(a.Number, b.Number) })
 	return failed, cursor, nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"math"
 	"math/big"
 	"reflect"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -47,17 +46,6 @@ func TestValuesThatJSONChangesAreRefused(t *testing.T) {
 		encoded, fail := lenient.encodeValue(value)
 		if want, _ := json.Marshal(value); fail != nil || (string(encoded.GetJson()) != string(want) && string(encoded.GetText()) != cut) {
 			t.Errorf("%#v is stored as %v (%v)", value, encoded, fail)
-		}
-	}
-}
-
-func TestInvalidByteIsFoundAnywhere(t *testing.T) {
-	for length := 0; length < 100; length++ {
-		for at := 0; at <= length; at++ {
-			before, after := strings.Repeat("x", at), strings.Repeat("x", length-at)
-			if isUTF8(before+"\xff"+after) || !isUTF8(before+"ü"+after) {
-				t.Error(length, at)
-			}
 		}
 	}
 }

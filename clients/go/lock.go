@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"os"
 	"strings"
@@ -289,12 +290,12 @@ type LockHolder struct {
 
 // WatchLock returns an iterator, like that of Watch, that yields the state of a lock immediately and after each acquisition or release. place is as for Lock.
 // Changes in quick succession are coalesced.
-func (g *Grid) WatchLock(ctx context.Context, place string) func(yield func(*LockState, error) bool) {
+func (g *Grid) WatchLock(ctx context.Context, place string) iter.Seq2[*LockState, error] {
 	return watchHolders(func(last *pbHoldersResult) (*pbHoldersResult, error) { return g.pollLock(ctx, place, last) })
 }
 
 // WatchLockAt is like WatchLock, but takes an address.
-func (g *Grid) WatchLockAt(ctx context.Context, address uint64) func(yield func(*LockState, error) bool) {
+func (g *Grid) WatchLockAt(ctx context.Context, address uint64) iter.Seq2[*LockState, error] {
 	return watchHolders(func(last *pbHoldersResult) (*pbHoldersResult, error) {
 		if fail := g.checkLock(address); fail != nil {
 			return nil, fail.of("watch_lock", nil, nil)
@@ -304,7 +305,7 @@ func (g *Grid) WatchLockAt(ctx context.Context, address uint64) func(yield func(
 }
 
 // watchHolders returns an iterator over the states that poll finds. poll gets its previous result, at first nil.
-func watchHolders(poll func(last *pbHoldersResult) (*pbHoldersResult, error)) func(yield func(*LockState, error) bool) {
+func watchHolders(poll func(last *pbHoldersResult) (*pbHoldersResult, error)) iter.Seq2[*LockState, error] {
 	return func(yield func(*LockState, error) bool) {
 		for last := (*pbHoldersResult)(nil); ; {
 			found, err := poll(last)

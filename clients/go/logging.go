@@ -2,7 +2,16 @@
 
 package mcomp
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"log/slog"
+)
+
+// LogValue returns the error text, so that slog handlers do not use MarshalJSON.
+func (e *Error) LogValue() slog.Value { return slog.StringValue(e.Error()) }
+
+// LogValue returns the error text, so that slog handlers do not use MarshalJSON.
+func (e *CompareError) LogValue() slog.Value { return slog.StringValue(e.Error()) }
 
 // MarshalJSON encodes the error's fields, with the full text as Message, and Err and Cause as strings.
 func (e *Error) MarshalJSON() ([]byte, error) {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
 	"time"
 )
@@ -209,8 +210,8 @@ func (l *Log) gapError(next, first uint64) error {
 }
 
 // Follow returns an iterator over the entries after number `after`, including new ones as they arrive. It yields an error and stops when ctx is done or the log
-// cannot be read, as after a gap: see Read. Before Go 1.23, call the returned function with a callback that returns false to stop.
-func (l *Log) Follow(ctx context.Context, after uint64) func(yield func(*LogEntry, error) bool) {
+// cannot be read, as after a gap: see Read.
+func (l *Log) Follow(ctx context.Context, after uint64) iter.Seq2[*LogEntry, error] {
 	return func(yield func(*LogEntry, error) bool) {
 		for last := l.position(after); ; {
 			entries, err := l.read(ctx, last, jobForever)

@@ -5,8 +5,6 @@ package mcomp
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -515,10 +513,7 @@ func pause(ctx context.Context, attempt int, first, last time.Duration) {
 	if attempt <= 16 && first<<(attempt-1) < last {
 		full = first << (attempt - 1)
 	}
-	var random [4]byte
-	rand.Read(random[:])
-	full = full/2 + full/2*time.Duration(binary.LittleEndian.Uint32(random[:]))>>32
-	timer := time.NewTimer(full)
+	timer := time.NewTimer(betweenHalfAndAll(full))
 	defer timer.Stop()
 	select {
 	case <-timer.C:

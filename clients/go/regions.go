@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
 )
 
@@ -291,7 +292,7 @@ func (r *Region) Write(ctx context.Context, offset uint64, data []byte) error {
 }
 
 // Watch is like Grid.Watch for a range within the region. It stops with NotFound as soon as the region no longer exists.
-func (r *Region) Watch(ctx context.Context, offset, length uint64) func(yield func(Change, error) bool) {
+func (r *Region) Watch(ctx context.Context, offset, length uint64) iter.Seq2[Change, error] {
 	address, err := r.At(offset, length)
 	if err != nil {
 		return func(yield func(Change, error) bool) { yield(Change{}, err) }

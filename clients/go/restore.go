@@ -229,7 +229,7 @@ func (r *restoreRun) forEachNode(ctx context.Context, nodes []*node, do func(con
 	var all sync.WaitGroup
 	for _, n := range nodes {
 		all.Add(1)
-		go func(n *node) {
+		go func() {
 			defer all.Done()
 			if fail := do(inner, n); fail != nil {
 				r.mu.Lock()
@@ -239,7 +239,7 @@ func (r *restoreRun) forEachNode(ctx context.Context, nodes []*node, do func(con
 				r.mu.Unlock()
 				cancel()
 			}
-		}(n)
+		}()
 	}
 	all.Wait()
 	return r.fail

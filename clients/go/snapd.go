@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"slices"
 	"sort"
 	"time"
 
@@ -211,9 +212,8 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 				files[at].Labels = file.Label
 			}
 			holder := findHostNode(hosts, number)
-			if i := sort.SearchInts(files[at].Nodes, holder); i == len(files[at].Nodes) || files[at].Nodes[i] != holder {
-				files[at].Nodes = append(files[at].Nodes, holder)
-				sort.Ints(files[at].Nodes)
+			if i, found := slices.BinarySearch(files[at].Nodes, holder); !found {
+				files[at].Nodes = slices.Insert(files[at].Nodes, i, holder)
 			}
 		}
 	}
@@ -273,10 +273,10 @@ func (g *Grid) callAllSnapd(ctx context.Context, request func() *snapRequest, ac
 	hosts := make([]snapdHosts, len(nodes))
 	came := make(chan int)
 	for i := range nodes {
-		go func(i int) {
+		go func() {
 			responses[i], fails[i] = g.callSnapdAt(inner, i, request(), accept, &hosts[i])
 			came <- i
-		}(i)
+		}()
 	}
 	late := time.NewTimer(stragglerTimeout)
 	defer late.Stop()

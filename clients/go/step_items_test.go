@@ -189,7 +189,7 @@ func TestMultiNodeTransfersSurviveKills(t *testing.T) {
 	var moving sync.WaitGroup
 	for i := 0; i < goroutines; i++ {
 		moving.Add(1)
-		go func(i int) {
+		go func() {
 			defer moving.Done()
 			from, to := north, south
 			if i%2 == 0 {
@@ -203,7 +203,7 @@ func TestMultiNodeTransfersSurviveKills(t *testing.T) {
 				}
 				moved.Add(1)
 			}
-		}(i)
+		}()
 	}
 	sum := func() (amounts, moves int64) {
 		var found [14]int64

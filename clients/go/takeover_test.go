@@ -4,6 +4,7 @@ package mcomp
 
 import (
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -21,7 +22,7 @@ func TestTakeover(t *testing.T) {
 	created, longest := make([]uint64, 2*len(g.nodes)), time.Duration(0)
 	for i := range created {
 		done.Add(1)
-		go func(i int) {
+		go func() {
 			defer done.Done()
 			node := i % len(g.nodes)
 			word := make([]byte, 8)
@@ -47,13 +48,13 @@ func TestTakeover(t *testing.T) {
 				}
 				mu.Unlock()
 			}
-		}(i)
+		}()
 	}
 	for i, signal := range []string{"SIGKILL", "SIGSTOP", "SIGKILL", "SIGSTOP"} {
 		s.do(t, "lose", i%len(g.nodes), signal)
 		s.do(t, "return", i%len(g.nodes))
 		mu.Lock()
-		before := append([]uint64(nil), created...)
+		before := slices.Clone(created)
 		mu.Unlock()
 		until(func() bool {
 			mu.Lock()

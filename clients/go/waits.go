@@ -108,10 +108,10 @@ func concurrently(count int, do func(i int)) {
 	var others sync.WaitGroup
 	for i := 1; i < count; i++ {
 		others.Add(1)
-		go func(i int) {
+		go func() {
 			defer others.Done()
 			do(i)
-		}(i)
+		}()
 	}
 	if count > 0 {
 		do(0)

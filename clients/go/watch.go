@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
+	"slices"
 	"sync"
 	"time"
 )
@@ -59,15 +61,14 @@ type Change struct {
 //		copy(known[change.Address-address:], change.After) // mirrors the range once each part has sent ChangeBegin
 //	}
 //
-// Before Go 1.23, call the returned function with a callback that returns false to stop. Losing a node does not stop the watch: it resumes when the node
-// returns, even if its memory was lost. Changes less than 200 ms apart may be coalesced, and a change undone within that time may be missed. Events do not
-// accumulate while the loop body runs, and watching does not slow down writers.
-func (g *Grid) Watch(ctx context.Context, address, length uint64) func(yield func(Change, error) bool) {
+// Losing a node does not stop the watch: it resumes when the node returns, even if its memory was lost. Changes less than 200 ms apart may be coalesced, and a
+// change undone within that time may be missed. Events do not accumulate while the loop body runs, and watching does not slow down writers.
+func (g *Grid) Watch(ctx context.Context, address, length uint64) iter.Seq2[Change, error] {
 	return g.watch(ctx, address, length, nil)
 }
 
 // watch implements Watch. region is the region that contains the range, or nil for raw addresses.
-func (g *Grid) watch(ctx context.Context, address, length uint64, region *Region) func(yield func(Change, error) bool) {
+func (g *Grid) watch(ctx context.Context, address, length uint64, region *Region) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		if fail := g.checkWatch(address, length); fail != nil {
 			yield(Change{}, fail.of("watch", nil, nil))
@@ -131,11 +132,7 @@ type watchedPart struct {
 
 // watchPart returns a part that covers as much of the start of the range as possible.
 func (g *Grid) watchPart(address, length uint64) *watchedPart {
-	for _, limit := range []uint64{g.config.SegmentSize - address%g.config.SegmentSize, watchPages*pageBytes - address%pageBytes} {
-		if length > limit {
-			length = limit
-		}
-	}
+	length = min(length, g.config.SegmentSize-address%g.config.SegmentSize, watchPages*pageBytes-address%pageBytes)
 	p := &watchedPart{node: g.nodeAt(address), bytes: make([]byte, length)}
 	p.request.Address, p.request.Length, p.request.WaitMs = address, length, uint32(watchTimeout.Milliseconds()/3)
 	p.request.Seen = make([]uint64, (address+length-1)/pageBytes-address/pageBytes+1)
@@ -198,7 +195,7 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- watchEvent) {
 			if going && !p.begun && p.hasAllPages() {
 				p.begun = true
 				begin := part(ChangeBegin)
-				begin.After = append([]byte(nil), p.bytes...)
+				begin.After = slices.Clone(p.bytes)
 				going = emit(begin)
 			}
 		case fail.Status == Aborted && p.region != nil: // the next poll rechecks that the region exists

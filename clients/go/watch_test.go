@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
 	"runtime"
 	"testing"
 	"time"
@@ -78,7 +79,7 @@ func TestWatchRefused(t *testing.T) {
 	g := open(t, "")
 	region := &Region{RegionInfo: RegionInfo{Name: "r", Length: 8}, grid: g}
 	for _, c := range []struct {
-		watch func(func(Change, error) bool)
+		watch iter.Seq2[Change, error]
 		want  Status
 	}{
 		{g.Watch(patient(t), g.Size(), 1), OutOfRange}, {g.Watch(patient(t), 0, 0), InvalidArgument}, {region.Watch(patient(t), 8, 1), OutOfRange},

@@ -110,7 +110,7 @@ class Snippets(unittest.TestCase):
 
     @unittest.skipUnless(shutil.which("go"), "needs Go")
     def test_go(self):
-        files = {"go.mod": "module grid\n", "grid_test.go": GO_IMPORTS + find_block("go") + GO_TEST}
+        files = {"go.mod": "module grid\ngo 1.27\n", "grid_test.go": GO_IMPORTS + find_block("go") + GO_TEST}
         self.assertIn("--- PASS: TestGrid", self.run_tests(files, "go", "test", "-v", "-count=1", "-vet=off"))
 
     @unittest.skipUnless(shutil.which("node"), "needs Node")

@@ -9,8 +9,6 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	metricapi "go.opentelemetry.io/otel/metric"
-	"go.opentelemetry.io/otel/metric/noop"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/sdk/trace"
@@ -44,7 +42,7 @@ func TestHook(t *testing.T) {
 	for _, want := range []attribute.KeyValue{attribute.String("db.namespace", "demo"), attribute.String("server.address", "::1"),
 		attribute.Int("server.port", 7100), attribute.String("error.type", "*mcomp.Error"), attribute.String("db.response.status_code", "OUT_OF_RANGE")} {
 		if value, there := all.Value(want.Key); !there || value != want.Value {
-			t.Errorf("%s: %v, want %v", want.Key, value.Emit(), want.Value.Emit())
+			t.Errorf("%s: %v, want %v", want.Key, value.AsInterface(), want.Value.AsInterface())
 		}
 	}
 	var measured metricdata.ResourceMetrics
@@ -53,32 +51,9 @@ func TestHook(t *testing.T) {
 	}
 	histogram, is := measured.ScopeMetrics[0].Metrics[0].Data.(metricdata.Histogram[float64])
 	if !is || len(histogram.DataPoints) != 2 || histogram.DataPoints[0].Count != 1 { // one data point with an error, one without
-		t.Error(measured)
+		t.Fatal(measured)
 	}
-}
-
-// advisedMeters records the buckets that a histogram is created with. The SDKs that follow this advice need Go 1.20.
-type advisedMeters struct {
-	noop.MeterProvider
-	meter advisedMeter
-}
-
-type advisedMeter struct {
-	noop.Meter
-	buckets []float64
-}
-
-func (p *advisedMeters) Meter(string, ...metricapi.MeterOption) metricapi.Meter { return &p.meter }
-
-func (m *advisedMeter) Float64Histogram(_ string, options ...metricapi.Float64HistogramOption) (metricapi.Float64Histogram, error) {
-	m.buckets = metricapi.NewFloat64HistogramConfig(options...).ExplicitBucketBoundaries()
-	return noop.Float64Histogram{}, nil
-}
-
-func TestBucketsAreInSeconds(t *testing.T) {
-	var meters advisedMeters
-	Hook(nil, &meters)
-	if buckets := meters.meter.buckets; len(buckets) == 0 || buckets[0] != 0.001 {
-		t.Error(buckets)
+	if bounds := histogram.DataPoints[0].Bounds; bounds[0] != 0.001 {
+		t.Error("the buckets are not in seconds:", bounds)
 	}
 }

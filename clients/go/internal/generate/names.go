@@ -43,9 +43,7 @@ func (s source) writeNames(out *bytes.Buffer, file *protogen.File) {
 		fmt.Fprintf(out, "// A %s %s. Its fields:\n//\n", name, about[name])
 		longest := 0
 		for _, field := range message.Fields {
-			if len(field.GoName) > longest {
-				longest = len(field.GoName)
-			}
+			longest = max(longest, len(field.GoName))
 		}
 		for _, field := range message.Fields {
 			fmt.Fprintf(out, "//\t%-*s %s%s\n", longest, field.GoName, s.typeOf(field), trailing(field.Comments))
