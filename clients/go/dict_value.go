@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"math"
 	"reflect"
 	"unicode/utf8"
@@ -48,9 +49,10 @@ func (g *Grid) checkValueBytes(bytes int) *Error {
 	return nil
 }
 
+// hasMarshaler reports whether the value implements one of marshalerTypes.
 func hasMarshaler(value any) bool {
 	switch value.(type) {
-	case json.Marshaler, encoding.TextMarshaler:
+	case json.Marshaler, jsonv2.MarshalerTo, encoding.TextMarshaler, encoding.TextAppender:
 		return true
 	}
 	return false
@@ -77,8 +79,6 @@ func encodeAny(value any, isStrict bool) (*pbValue, *Error) {
 		if _, err := json.Marshal(v); err == nil && v != "" { // otherwise it is just a string
 			return encodeJSON(value, isStrict)
 		}
-	case json.Marshaler, encoding.TextMarshaler:
-		return encodeJSON(value, isStrict)
 	case []byte:
 		data := new(struct {
 			value pbValue
@@ -86,6 +86,10 @@ func encodeAny(value any, isStrict bool) (*pbValue, *Error) {
 		})
 		data.value.Value, data.is.Data = &data.is, v
 		return &data.value, nil
+	default:
+		if hasMarshaler(value) {
+			return encodeJSON(value, isStrict)
+		}
 	}
 	switch v := reflect.ValueOf(value); v.Kind() {
 	case reflect.Slice, reflect.Pointer:

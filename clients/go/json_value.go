@@ -9,10 +9,12 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,12 +28,13 @@ const (
 )
 
 var (
-	errNotUTF8    = errors.New("it has a string that is not valid UTF-8: repair it with strings.ToValidUTF8, or store it as []byte")
-	errTooDeep    = fmt.Errorf("it has more than %d levels of nesting: flatten it", jsonDepthMax)
-	jsonMarshaler = reflect.TypeOf((*json.Marshaler)(nil)).Elem()
-	numberType    = reflect.TypeOf(json.Number(""))
-	textMarshaler = reflect.TypeOf((*encoding.TextMarshaler)(nil)).Elem()
+	errNotUTF8 = errors.New("it has a string that is not valid UTF-8: repair it with strings.ToValidUTF8, or store it as []byte")
+	errTooDeep = fmt.Errorf("it has more than %d levels of nesting: flatten it", jsonDepthMax)
 )
+
+// marshalerTypes are the interfaces through which json.Marshal lets a value encode itself.
+var marshalerTypes = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[jsonv2.MarshalerTo](),
+	reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextAppender]()}
 
 // ---- JSON text ----
 
@@ -161,7 +164,7 @@ func marshalsItself(v reflect.Value) bool {
 	if v.CanAddr() && t.Kind() != reflect.Pointer {
 		t = reflect.PointerTo(t)
 	}
-	return t.NumMethod() > 0 && (t.Implements(jsonMarshaler) || t.Implements(textMarshaler))
+	return t.NumMethod() > 0 && slices.ContainsFunc(marshalerTypes, t.Implements)
 }
 
 func isByteSlice(v reflect.Value) bool {
@@ -239,7 +242,6 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 	w.needsScan = w.needsScan || depth > jsonDepthMax
 	switch v.Kind() {
 	case reflect.String:
-		w.needsScan = w.needsScan || v.Type() == numberType
 		if !utf8.ValidString(v.String()) {
 			err = errNotUTF8
 		}

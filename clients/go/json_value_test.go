@@ -5,6 +5,7 @@ package mcomp
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"math"
 	"math/big"
@@ -28,6 +29,15 @@ type guarded struct {
 	count int
 }
 
+// streamedJSON and appendedText have only private fields, and the newer kinds of marshaler.
+type (
+	streamedJSON struct{ text string }
+	appendedText struct{ text string }
+)
+
+func (s streamedJSON) MarshalJSONTo(to *jsontext.Encoder) error { return to.WriteValue([]byte(s.text)) }
+func (a appendedText) AppendText(to []byte) ([]byte, error)     { return append(to, a.text...), nil }
+
 func TestValuesThatJSONChangesAreRefused(t *testing.T) {
 	strict, lenient := new(Grid), &Grid{config: Config{LenientValues: true}}
 	cut := "Grüße"[:3]
@@ -39,7 +49,8 @@ func TestValuesThatJSONChangesAreRefused(t *testing.T) {
 		map[string]any{"a": []byte{1}}, errors.New("x"), *big.NewInt(1), []json.Number{"1e999"}, json.Number("1e999"), deep,
 		bytes.NewBufferString("x"), struct{ Sum big.Int }{*big.NewInt(7)}, &guarded{count: 1}, []*guarded{{count: 1}}, Expire(time.Hour),
 		struct{ *bytes.Buffer }{bytes.NewBufferString("x")}, map[string]error{"a": errors.New("x")},
-		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)}} {
+		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)},
+		[]streamedJSON{{"1e999"}}} {
 		if encoded, err := strict.encodeValue(value); err == nil || err.Status != InvalidArgument {
 			t.Errorf("%#v is stored as %v (%v)", value, encoded, err)
 		}
@@ -65,6 +76,7 @@ func TestJSONEncoding(t *testing.T) {
 			Tags map[string]int
 			Idle *guarded
 		}{&guarded{count: 1}, map[string]int{}, new(guarded)}, `{"Tags":{},"Idle":{}}`},
+		{[]any{streamedJSON{"7"}, appendedText{"x"}}, `[7,"x"]`},
 		{(*[]byte)(nil), "null"},
 		{json.Number("123456789012345678901234567890"), "123456789012345678901234567890"},
 	} {
