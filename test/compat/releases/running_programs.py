@@ -24,6 +24,7 @@ from lib.waiting import PATIENCE_S, wait_until
 
 LANGUAGES = ("python", "c", "go", "javascript")
 COMMIT = releases.COMMITS[releases.LAST]
+GO_CLIENT = "mcomp.internal/mcomp.git/clients/go"
 ROUNDS = Path(releases.TOP, "test/clients/rounds")
 
 
@@ -38,7 +39,11 @@ def build_program(language: str, directory: Path) -> list[str | Path]:
         subprocess.run(["cc", ROUNDS / "c/main.c", "-o", output, *flags], check=True)
         return [output]
     if language == "go":
-        subprocess.run(["go", "build", "-o", output, ROUNDS / "main.go"], cwd=top / "clients/go", check=True)
+        # Uses today's versions of the client's dependencies, which other tests have compiled already.
+        module = shutil.copy(ROUNDS.parent / "go.mod", directory)
+        shutil.copy(ROUNDS.parent / "go.sum", directory)
+        subprocess.run(["go", "mod", "edit", f"-replace={GO_CLIENT}={top}/clients/go", module], check=True)
+        subprocess.run(["go", "build", f"-modfile={module}", "-o", output], cwd=ROUNDS, check=True)
         return [output]
     return ["node", shutil.copy(ROUNDS / "main.mjs", releases.node_package(COMMIT))]
 
