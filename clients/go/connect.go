@@ -61,9 +61,7 @@ func (c *Config) discover(ctx context.Context) *Error {
 // discoverAddresses gets the addresses of all nodes from the one that has responded.
 func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHelloResult) *Error {
 	initial, count, number, isPair := int(hello.Nodes), int(hello.NodeCount), int(hello.Node), hello.SecondAddress != ""
-	if count < initial {
-		count = initial
-	}
+	count = max(count, initial)
 	if initial == 0 || count > nodesMax || number >= count {
 		return first.nonsense("it is node %d of %d", number, count)
 	}
@@ -97,14 +95,12 @@ func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHe
 	fails := make([]*Error, count)
 	for i := range nodes {
 		if nodes[i].Address == "" {
-			all.Add(1)
-			go func() {
-				defer all.Done()
+			all.Go(func() {
 				var owner *pbWrongNode
 				if owner, fails[i] = first.queryAddress(ctx, i, hello.SegmentSize); owner != nil {
 					nodes[i] = NodeConfig{Address: owner.Address, SecondAddress: owner.SecondAddress}
 				}
-			}()
+			})
 		}
 	}
 	all.Wait()

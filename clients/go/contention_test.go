@@ -23,10 +23,10 @@ func hotWord(g *Grid, i int) uint64 {
 // runContendedTransfers runs 200 goroutines that each make `times` transfers between a few words spread over all nodes.
 func runContendedTransfers(g *Grid, times int) error {
 	ended := make(chan error)
-	for i := 0; i < 200; i++ {
+	for i := range 200 {
 		go func(random *rand.Rand) {
 			var failed error
-			for i := 0; i < times; i++ {
+			for range times {
 				from := random.Intn(hotWords)
 				to := (from + 1 + random.Intn(hotWords-1)) % hotWords
 				ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -40,7 +40,7 @@ func runContendedTransfers(g *Grid, times int) error {
 	}
 	failures := 0
 	var last error
-	for i := 0; i < 200; i++ {
+	for range 200 {
 		if err := <-ended; err != nil {
 			failures++
 			last = err
@@ -76,7 +76,7 @@ func TestContendedTransactions(t *testing.T) {
 		t.Errorf("2000 transactions of one client were in each other's way %d times", busy)
 	}
 	var others []*exec.Cmd
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		other := exec.Command(os.Args[0], "-test.run=TestContendedTransactions$")
 		other.Env = append(os.Environ(), "MCOMP_TEST_HOT="+s.Config)
 		other.Stdout = os.Stderr
@@ -94,7 +94,7 @@ func TestContendedTransactions(t *testing.T) {
 		}
 	}
 	sum, word := uint64(0), make([]byte, wordBytes)
-	for i := 0; i < hotWords; i++ {
+	for i := range hotWords {
 		if err := g.Read(patient(t), hotWord(g, i), word); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestLineLockWaiterCancels(t *testing.T) {
 	go func() { _, fail := g.lineLocks.acquire(ctx, queue(0, false)); left <- fail }()
 	until(func() bool { return g.lineLocks.waiting(0) == 2 })
 	entered := make(chan *lineTicket)
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		go func() { p, _ := g.lineLocks.acquire(patient(t), queue(64, true)); entered <- p }()
 	}
 	until(func() bool { return g.lineLocks.waiting(1) == 3 })
@@ -159,14 +159,14 @@ func TestLineLockTimesOut(t *testing.T) {
 	s.do(t, "kill", 2)
 	ctx, cancel := context.WithCancel(patient(t))
 	stuck := make(chan error)
-	for i := 0; i < 100; i++ {
+	for range 100 {
 		go func() { stuck <- g.Transact(ctx, Add(0, 1, nil), Add(2*k, 1, nil)) }()
 	}
 	if err := g.Transact(patient(t), Add(0, 1, nil), Add(k, 1, nil)); err != nil {
 		t.Error(err)
 	}
 	cancel()
-	for i := 0; i < 100; i++ {
+	for range 100 {
 		if err := <-stuck; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}

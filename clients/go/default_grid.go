@@ -40,8 +40,7 @@ func openDefaultGrid(ctx context.Context) (*Grid, error) {
 				defaultAddress + ": " + defaultGridRemedy}
 	}
 	grid, err := Connect(ctx, defaultAddress)
-	var failure *Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*Error](err); ok {
 		failure.Text += "; this address is the default without a configuration: " + defaultGridRemedy
 	}
 	return grid, err

@@ -508,8 +508,7 @@ func (e *dictBase) conditionalStep(ctx context.Context, op, key string, step *pb
 	if err == nil {
 		return result, nil
 	}
-	var reason refusalError
-	if errors.As(err, &reason) {
+	if reason, ok := errors.AsType[refusalError](err); ok {
 		err = reason.toError(key, byVersion).of(op, nil, nil)
 	}
 	return nil, err

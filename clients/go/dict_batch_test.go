@@ -19,7 +19,7 @@ import (
 
 func numberedEntries(count, valueBytes int) (keys []string, entries map[string]string) {
 	entries = map[string]string{}
-	for i := 0; i < count; i++ {
+	for i := range count {
 		keys = append(keys, fmt.Sprint("key ", i))
 		entries[keys[i]] = fmt.Sprintf("%0*d", valueBytes, i)
 	}
@@ -203,7 +203,7 @@ func TestUpdate(t *testing.T) {
 	ctx, d := patient(t), g.Dict("d", Expire(time.Hour))
 	const writers, rounds = 4, 10
 	concurrently(writers, func(writer int) {
-		for i := 0; i < rounds; i++ {
+		for range rounds {
 			var counts map[string]int
 			err := d.Update(ctx, "counts", &counts, func(found bool) error {
 				if !found {

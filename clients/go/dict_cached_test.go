@@ -109,7 +109,7 @@ func (f *nearFixture) checkPromise(t *testing.T, event func(*Dict) []string) {
 	random, outdated := rand.New(rand.NewSource(seed)), 0
 	lastCurrent := map[string]map[string]time.Time{} // when each value since the key's last own write was last current
 	var current, found map[string]string
-	for step := 0; step < 150; step++ {
+	for step := range 150 {
 		ctx := patient(t)
 		f.now = f.now.Add(time.Duration(random.Intn(3)) * time.Second)
 		for _, key := range nearTestKeys {
@@ -235,7 +235,7 @@ func (f *nearFixture) testMemory(t *testing.T) {
 	if stats := f.view.Stats(); stats != (NearCacheStats{2, 3, 1, 1, stats.Bytes}) || stats.Bytes > 5000 {
 		t.Errorf("%+v", stats)
 	}
-	for i := 0; i < nearCachesMax; i++ {
+	for i := range nearCachesMax {
 		f.own.grid.Dict(strconv.Itoa(i)).Cached(time.Second, 5000)
 	}
 	if stats := f.view.Stats(); stats.Entries > 0 {

@@ -53,7 +53,7 @@ func TestShardedDict(t *testing.T) {
 	s, g := serve(t, 3, "8MiB")
 	ctx, one, other := patient(t), g.Dict("one", DictNodes(AllNodes)), open(t, s.Config).Dict("one") // the second client needs no DictNodes option
 	const keys = 1000
-	for i := 0; i < keys; i++ {
+	for i := range keys {
 		check(t, []*Dict{one, other}[i%2].Put(ctx, fmt.Sprint(i), i))
 	}
 	nodes := regionNodes(t, g, "/one")
@@ -61,11 +61,10 @@ func TestShardedDict(t *testing.T) {
 		t.Error(nodes)
 	}
 	seen := map[string]int{}
-	other.All(ctx)(func(e DictEntry, err error) bool {
+	for e, err := range other.All(ctx) {
 		check(t, err)
 		seen[e.Key]++
-		return true
-	})
+	}
 	if length, err := one.Len(ctx); len(seen) != keys || length != keys || err != nil {
 		t.Error(len(seen), length, err)
 	}
@@ -74,7 +73,7 @@ func TestShardedDict(t *testing.T) {
 	if few != 5 {
 		t.Error(few)
 	}
-	for i := 0; i < keys; i++ {
+	for i := range keys {
 		var value int
 		if found, err := one.Pop(ctx, fmt.Sprint(i), &value); !found || value != i || err != nil {
 			t.Fatal(i, found, value, err)
@@ -90,7 +89,7 @@ func TestShardedDict(t *testing.T) {
 func TestShardedDictIsReopened(t *testing.T) {
 	s, g := serve(t, 2, "8MiB")
 	ctx, one, other := patient(t), g.Dict("one", DictNodes(2), DictSize(2<<20)), open(t, s.Config).Dict("one")
-	for i := 0; i < 3000; i++ {
+	for i := range 3000 {
 		check(t, one.Put(ctx, fmt.Sprint(i), make([]byte, 1000)))
 	}
 	if found, err := other.Get(ctx, "0", nil); !found || err != nil {
@@ -159,7 +158,7 @@ func TestShardedDictLosesPart(t *testing.T) {
 	ctx := patient(t)
 	for _, lost := range []string{"dict/one", "dict-2/one"} {
 		one := g.Dict("one", DictNodes(3), DictSize(3<<20))
-		for i := 0; i < 300; i++ {
+		for i := range 300 {
 			check(t, one.Put(ctx, fmt.Sprint(i), i))
 		}
 		region, err := g.Region(ctx, lost)
@@ -200,21 +199,19 @@ func TestShardedDictAddIsExactlyOnce(t *testing.T) {
 	const programs, adds, keys = 6, 300, 20
 	visits, ctx := g.Dict("visits"), patient(t)
 	var counting sync.WaitGroup
-	for i := 0; i < programs; i++ {
+	for range programs {
 		own := open(t, s.Config).Dict("visits", DictNodes(3))
-		counting.Add(1)
-		go func() {
-			defer counting.Done()
-			for i := 0; i < adds; i++ {
+		counting.Go(func() {
+			for i := range adds {
 				if _, err := own.Add(ctx, fmt.Sprint(i%keys), 1); err != nil {
 					t.Error(err)
 					return
 				}
 			}
-		}()
+		})
 	}
 	counted := func(ctx context.Context) (all int) {
-		for i := 0; i < keys; i++ {
+		for i := range keys {
 			n := 0
 			_, err := visits.Get(ctx, fmt.Sprint(i), &n)
 			check(t, err)
@@ -223,7 +220,7 @@ func TestShardedDictAddIsExactlyOnce(t *testing.T) {
 		return all
 	}
 	until(func() bool { return len(regionNodes(t, g, "/visits")) == 3 || t.Failed() })
-	for i := 0; i < 6; i++ {
+	for i := range 6 {
 		until(func() bool { return counted(ctx) >= i*programs*adds/12 || t.Failed() })
 		s.do(t, "kill", i%3)
 		s.do(t, "start", i%3)

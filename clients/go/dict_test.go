@@ -153,7 +153,7 @@ func TestDictCalls(t *testing.T) {
 		t.Error(err)
 	}
 	logins := g.Limiter("logins", 3, time.Hour)
-	for i := 0; i < 4; i++ {
+	for i := range 4 {
 		if a, err := logins.Allow(ctx, "addr"); err != nil || a.Allowed != (i < 3) || (a.RetryAfter > 0) != (i == 3) || (i < 3 && int(a.Left) != 2-i) {
 			t.Error(i, a, err)
 		}
@@ -183,19 +183,18 @@ func TestLimiterModes(t *testing.T) {
 func TestDictScan(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, one := patient(t), g.Dict("one")
-	for i := 0; i < 2000; i++ {
+	for i := range 2000 {
 		check(t, one.Put(ctx, fmt.Sprint(i), i))
 	}
 	seen := map[string]int{}
-	one.All(ctx)(func(e DictEntry, err error) bool {
+	for e, err := range one.All(ctx) {
 		var value int
 		check(t, err, e.Decode(&value))
 		if fmt.Sprint(value) != e.Key {
 			t.Error(e)
 		}
 		seen[e.Key]++
-		return true
-	})
+	}
 	if length, err := one.Len(ctx); len(seen) != 2000 || length != 2000 || err != nil {
 		t.Error(len(seen), length, err)
 	}
@@ -227,7 +226,7 @@ func TestDictIsReopened(t *testing.T) {
 		}
 	}
 	cache := g.Cache("cache", 1<<20)
-	for i := 0; i < 3000; i++ { // enough to overflow every block, for any hash values
+	for i := range 3000 { // enough to overflow every block, for any hash values
 		check(t, cache.Put(ctx, fmt.Sprint(i), make([]byte, 1000)))
 	}
 	if found, err := cache.Get(ctx, "0", nil); found || err != nil {
@@ -264,19 +263,17 @@ func TestDictAddIsExactlyOnce(t *testing.T) {
 	visits := g.Dict("visits")
 	const goroutines, adds = 8, 500
 	var counting sync.WaitGroup
-	for i := 0; i < goroutines; i++ {
-		counting.Add(1)
-		go func() {
-			defer counting.Done()
+	for range goroutines {
+		counting.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			defer cancel()
-			for i := 0; i < adds; i++ {
+			for range adds {
 				if _, err := visits.Add(ctx, "n", 1); err != nil {
 					t.Error(err)
 					return
 				}
 			}
-		}()
+		})
 	}
 	counted := func() (n int) {
 		_, err := visits.Get(patient(t), "n", &n)

@@ -170,7 +170,7 @@ func canonicalType(name string) string {
 	}
 	order, code, known := "<", parts[2], strings.HasPrefix(parts[2], "U")
 	for number, names := range numberNames {
-		for _, one := range strings.Fields(names + " " + number) {
+		for one := range strings.FieldsSeq(names + " " + number) {
 			if one == parts[2] {
 				code, known = number, true
 			}
@@ -221,13 +221,7 @@ func (d *directory) entryAddress(place uint32) uint64 {
 
 // initialSlots returns the number of entry slots in a new directory.
 func initialSlots(segment uint64) uint32 {
-	pages := segment / 16 / dirPage
-	if pages < 2 {
-		pages = 2
-	}
-	if most := uint64(dirSlotsMax*dirEntry/dirPage + 1); pages > most {
-		pages = most
-	}
+	pages := min(max(segment/16/dirPage, 2), dirSlotsMax*dirEntry/dirPage+1)
 	return uint32((pages - 1) * dirPage / dirEntry)
 }
 
@@ -244,9 +238,7 @@ func (d *directory) relocate(size, segment uint64) ([]patch, *Error) {
 	if m.slots < d.slots || m.start() < d.start() { // a larger directory might overlap a region
 		m.slots = d.slots
 	}
-	if fit := uint32((segment - dirPage) / dirEntry); m.slots > fit {
-		m.slots = fit
-	}
+	m.slots = min(m.slots, uint32((segment-dirPage)/dirEntry))
 	if m.slots < d.used {
 		return nil, failf(FailedPrecondition, "the region directory has %d entries, and a node of this grid has space for only %d", d.used, m.slots)
 	}
@@ -258,9 +250,7 @@ func (d *directory) relocate(size, segment uint64) ([]patch, *Error) {
 		copy(data[m.entryAddress(d.entries[i].slot)-m.start():], d.entries[i].encode())
 	}
 	copy(data[m.headerAddress()-m.start():], m.encodeHeader())
-	if end > m.start() {
-		end = m.start()
-	}
+	end = min(end, m.start())
 	return []patch{{d.start(), end - d.start(), nil}, {m.start(), uint64(len(data)), data}}, nil
 }
 
@@ -443,9 +433,7 @@ func editDistance(a, b string) int {
 				best++
 			}
 			for _, other := range []int{rows[i-1][j] + 1, rows[i][j-1] + 1} {
-				if other < best {
-					best = other
-				}
+				best = min(best, other)
 			}
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] && rows[i-2][j-2]+1 < best {
 				best = rows[i-2][j-2] + 1

@@ -34,10 +34,7 @@ func (g *Grid) directory(ctx context.Context) (*directory, error) {
 		data := make([]byte, int(d.used)*dirEntry)
 		piece := int(g.config.MaxMessage / dirEntry * dirEntry) // never split an entry across requests
 		for at := 0; at < len(data); at += piece {
-			end := at + piece
-			if end > len(data) {
-				end = len(data)
-			}
+			end := min(at+piece, len(data))
 			if err := read(d.headerAddress()-uint64(len(data)-at), data[at:end]); err != nil {
 				return nil, err
 			}

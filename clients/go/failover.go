@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,15 +70,13 @@ func (p *serverPair) refresh(g *Grid, at int) *pairLookup {
 	}
 	lookup := &pairLookup{started: time.Now(), done: make(chan struct{})}
 	p.lookups[at] = lookup
-	g.work.Add(1) // Add cannot race with Wait: the connection attempt already holds a count
-	go func() {
-		defer g.work.Done()
+	g.work.Go(func() { // cannot race with Wait: the connection attempt already holds a count
 		p.lookUp(g.life, at)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		lookup.isDone = true
 		close(lookup.done)
-	}()
+	})
 	return lookup
 }
 
@@ -170,18 +169,15 @@ func (p *serverPair) recordError(at int, fail *Error) {
 func (p *serverPair) describeErrors() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	text := ""
+	var texts []string
 	for at, fail := range p.last {
-		if text += p.addresses[at] + ": "; fail != nil {
-			text += fail.Text
-		} else {
-			text += "still waiting for an answer"
+		text := "still waiting for an answer"
+		if fail != nil {
+			text = fail.Text
 		}
-		if at == 0 {
-			text += "; "
-		}
+		texts = append(texts, p.addresses[at]+": "+text)
 	}
-	return text
+	return strings.Join(texts, "; ")
 }
 
 // A parkedConn is a TLS connection that has carried only Hello. The zero value means that there is none.
@@ -238,11 +234,7 @@ func (n *node) connectServing(ctx context.Context, failures int) (*conn, *Error)
 	defer cancel()
 	p, first := n.pair(), int(n.pair().serving.Load())
 	p.first.Do(func() {
-		n.grid.work.Add(1) // Add cannot race with Wait: the connection attempt already holds a count
-		go func() {
-			defer n.grid.work.Done()
-			p.lookUp(n.grid.life, 1-first)
-		}()
+		n.grid.work.Go(func() { p.lookUp(n.grid.life, 1-first) }) // cannot race with Wait: the connection attempt already holds a count
 	})
 	failed := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
 	results := make(chan result, 2)

@@ -88,7 +88,7 @@ func TestFastDecoderOfBatchesMatchesGeneratedCode(t *testing.T) {
 		items[i] = new(batchItem)
 	}
 	random, decoder, compared := rand.New(rand.NewSource(1)), new(entryDecoder), 0
-	for n := 0; n < 20000; n++ {
+	for range 20000 {
 		damaged, generated := corrupt(random, body), new(pbResponse)
 		id, result := encodedEntries(damaged)
 		count := splitEntries(result, items)

@@ -71,12 +71,12 @@ func (s *share) items() *pbItems {
 func TestFastEncoderOfRangesAndGetsMatchesGeneratedCode(t *testing.T) {
 	random := rand.New(rand.NewSource(1))
 	number := func() uint64 { return random.Uint64() >> random.Intn(70) }
-	for round := 0; round < 300; round++ {
+	for round := range 300 {
 		var s share
 		for len(s.parts) < round%7 {
 			data := make([]byte, random.Intn(1<<random.Intn(16)))
 			random.Read(data)
-			s.parts = append(s.parts, part{Item: Item{kind: itemKinds[random.Intn(len(itemKinds))], address: number(), delta: number(), data: data}})
+			s.parts = append(s.parts, part{kind: itemKinds[random.Intn(len(itemKinds))], address: number(), delta: number(), data: data})
 		}
 		id, waitMs := transactionId{uint32(number()), uint32(number()), number(), number()}, uint32(number())
 		expected, err := proto.Marshal(&pbRequest{Op: &pbRequest_Execute{Execute: &pbExecute{Id: id.message(), Items: s.items(), WaitMs: waitMs}}})
@@ -90,7 +90,7 @@ func TestFastEncoderOfRangesAndGetsMatchesGeneratedCode(t *testing.T) {
 			{step: &pbStep{Part: location, Step: &pbStep_DictPut{DictPut: put}}}}
 		prepare := &pbPrepare{Id: id.message(), Items: s.items(), Participants: []*pbParticipant{{Node: uint32(round), Id: id.message()}}}
 		decoded := new(pbRequest)
-		check(t, proto.Unmarshal(appendVote(nil, id, &s, []voter{{share: share{node: &node{number: round}}, id: id}}, 0), decoded))
+		check(t, proto.Unmarshal(appendVote(nil, id, &s, []voter{{node: &node{number: round}, id: id}}, 0), decoded))
 		expectEqual(t, proto.Equal(decoded.GetPrepareSteps(), prepare), true)
 
 		decide := &pbDecide{Id: id.message(), Commit: round%2 == 0, WantAnswer: round%3 == 0}

@@ -194,9 +194,7 @@ func (g *Grid) fetchPast(ctx context.Context, moment int64, path string) *Error 
 				return fail
 			}
 			same = same && (i == 0 || int64(created.CutUtcNs) == earliest)
-			if int64(created.CutUtcNs) < earliest {
-				earliest = int64(created.CutUtcNs)
-			}
+			earliest = min(earliest, int64(created.CutUtcNs))
 			pages += created.PagesStored
 			header = created
 		}

@@ -69,12 +69,7 @@ func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, d
 			call.Ranges = append(call.Ranges, Range{address, length})
 		}
 		if length > 0 && g.holds(address, length) {
-			if from := address / g.config.SegmentSize; from < first {
-				first = from
-			}
-			if to := (address + length - 1) / g.config.SegmentSize; to > last {
-				last = to
-			}
+			first, last = min(first, address/g.config.SegmentSize), max(last, (address+length-1)/g.config.SegmentSize)
 		}
 	}
 	if first == last {
@@ -83,9 +78,8 @@ func (g *Grid) observe(ctx context.Context, op string, node int, items []Item, d
 	if call.Node >= 0 && call.Node < g.listedNodes() {
 		call.Address = g.node(call.Node).address()
 	}
-	hooks := *g.hooks.Load()
-	for i := len(hooks) - 1; i >= 0; i-- {
-		if hook, next := hooks[i].Call, do; hook != nil {
+	for _, h := range slices.Backward(*g.hooks.Load()) {
+		if hook, next := h.Call, do; hook != nil {
 			do = func(ctx context.Context) error { return hook(ctx, call, next) }
 		}
 	}

@@ -250,16 +250,14 @@ func (g *Grid) releaseJobs() {
 	defer cancel()
 	var giving sync.WaitGroup
 	for _, h := range g.heldJobs() {
-		giving.Add(1)
-		go func() {
-			defer giving.Done()
+		giving.Go(func() {
 			h.release()
 			if h.isDone.Load() {
 				h.queue.sendDone(ctx, h.number, h.token)
 			} else {
 				h.queue.sendUnused(ctx, h.number, h.token)
 			}
-		}()
+		})
 	}
 	giving.Wait()
 }

@@ -17,7 +17,7 @@ func TestBackoff(t *testing.T) {
 	q := g.Jobs("q", &JobOptions{Pause: time.Second, Backoff: 2, MaxPause: time.Minute})
 	for attempts, longest := range map[int]time.Duration{1: time.Second, 4: 8 * time.Second, 7: time.Minute, 10000: time.Minute} {
 		seen := map[time.Duration]bool{}
-		for i := 0; i < 100; i++ {
+		for range 100 {
 			pause := q.pauseAfter(attempts)
 			if seen[pause] = true; pause < longest/2 || pause > longest {
 				t.Fatal(attempts, pause)
@@ -132,7 +132,7 @@ func testSchedule(t *testing.T, g *Grid) {
 	defer stop()
 	q, ended := g.Jobs("periodic", nil), make(chan error)
 	go func() { ended <- q.Schedule(ctx, "tick", time.Second, 1) }()
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		found, err := take(t, q).Done(ctx)
 		mustEnd(t, found, err)
 	}

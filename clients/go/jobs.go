@@ -154,10 +154,7 @@ func (q *Queue) take(ctx context.Context, wait time.Duration, unsettled *sync.Wa
 			return nil, takeCancelled(ctx)
 		}
 		left := wait - time.Since(begin)
-		part := left
-		if part > jobWait {
-			part = jobWait
-		}
+		part := min(left, jobWait)
 		result, err := q.step(ctx, "job_take", partSelector{}, take, &stepWait{time.Now().Add(part), q.requeueTaken, unsettled})
 		var reason refusalError
 		switch {

@@ -96,10 +96,8 @@ func TestJobsWait(t *testing.T) {
 		var mu sync.Mutex
 		got := map[int]bool{}
 		expectCounts(t, mails, JobCounts{})
-		for i := 0; i < 4; i++ {
-			workers.Add(1)
-			go func() {
-				defer workers.Done()
+		for range 4 {
+			workers.Go(func() {
 				var number int
 				job, err := mails.Take(ctx, patience)
 				if err == nil {
@@ -114,12 +112,12 @@ func TestJobsWait(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				got[number] = true
-			}()
+			})
 		}
 		if drop {
 			check(t, g.DropRegion(ctx, "jobs/mails"))
 		}
-		for i := 0; i < 4; i++ {
+		for i := range 4 {
 			_, err := g.Jobs("mails", nil).Put(ctx, i)
 			check(t, err)
 		}
@@ -207,7 +205,7 @@ func TestJobsAreRequeuedOnShutdown(t *testing.T) {
 	again("a grid that was closed")
 
 	// No matter when the context is cancelled, the worker does not keep a job.
-	for i := 0; i < 300; i++ {
+	for range 300 {
 		job := take(t, mails)
 		waiting, stop := context.WithCancel(ctx)
 		ended := make(chan *Job)
@@ -230,7 +228,7 @@ func TestCloseCancelsTake(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
 	ctx, options := patient(t), &JobOptions{Lease: 24 * time.Hour}
 	mails := g.Jobs("mails", options)
-	for i := 0; i < 20; i++ {
+	for i := range 20 {
 		_, err := mails.Put(ctx, i)
 		check(t, err)
 		other, ended := open(t, s.Config), make(chan error)
@@ -299,7 +297,7 @@ func TestWorkersSurviveOutage(t *testing.T) {
 		until(func() bool { counts, err := g.Jobs(name, nil).Counts(ctx); return err == nil && counts == JobCounts{} })
 	}
 	stop()
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		if err = <-ended; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
@@ -388,7 +386,7 @@ func TestJobsLost(t *testing.T) {
 func TestJobsGrow(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Size: 1 << 20})
-	for i := 0; i < 2000; i++ {
+	for range 2000 {
 		_, err := mails.Put(ctx, strings.Repeat("x", 1000))
 		check(t, err)
 	}
@@ -436,7 +434,7 @@ func TestJobsSurviveKills(t *testing.T) {
 	}
 	workers := []func(){start(), start(), start()}
 	const rounds, jobs = 3, 100
-	for i := 0; i < rounds*jobs; i++ {
+	for i := range rounds * jobs {
 		_, err := work.Put(ctx, i)
 		check(t, err)
 		if i%jobs == jobs/2 {
@@ -480,7 +478,7 @@ func TestIdleWorkersDoNotBlockCalls(t *testing.T) {
 	ctx, stop := context.WithCancel(patient(t))
 	defer stop()
 	const workers = 20
-	for i := 0; i < workers; i++ {
+	for range workers {
 		go mails.Take(ctx, jobForever)
 	}
 	until(func() bool {
@@ -528,7 +526,7 @@ func TestJobFinishedByHandler(t *testing.T) {
 				return err
 			}
 			defer stop()
-			for i := 0; i < 10; i++ {
+			for i := range 10 {
 				check(t, sent.Put(ctx, "x", i))
 			}
 			return nil

@@ -233,7 +233,7 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 		return nil
 	}
 	if v.Kind() != reflect.Interface && marshalsItself(v) {
-		w.needsScan = w.needsScan || v.Type() != reflect.TypeOf(time.Time{})
+		w.needsScan = w.needsScan || v.Type() != reflect.TypeFor[time.Time]()
 		return nil
 	}
 	if depth++; depth > 8*jsonDepthMax {

@@ -191,7 +191,7 @@ func (s *search) leadsTo(ctx context.Context, address string, side int) bool {
 // tryAddresses gives each process its new address if it responds there, unless its current one works.
 func (s *search) tryAddresses(ctx context.Context, candidate NodeConfig) (hasMoved bool) {
 	known := s.config()
-	for side := 0; side < 2; side++ {
+	for side := range 2 {
 		address, current := *candidate.fields()[2*side], *known.fields()[2*side]
 		if address != current && s.leadsTo(ctx, address, side) && (s.afterMismatch || !s.leadsTo(ctx, current, side)) {
 			s.setAddress(side, address, *candidate.fields()[2*side+1])

@@ -102,12 +102,8 @@ func (k *lockOwner) setLease(lease time.Duration) {
 	}
 	now := sinceBoot()
 	k.lease = lease
-	if k.expiry > now+lease {
-		k.expiry = now + lease
-	}
-	if k.renewal > now+lease/renewals {
-		k.renewal = now + lease/renewals
-	}
+	k.expiry = min(k.expiry, now+lease)
+	k.renewal = min(k.renewal, now+lease/renewals)
 	k.wakeRenewer()
 }
 

@@ -32,12 +32,12 @@ func TestLock(t *testing.T) {
 		}
 		lock.Release()
 	}
-	for i := 0; i < goroutines; i++ {
+	for i := range goroutines {
 		all.Add(1)
 		go func(g *Grid) {
 			defer all.Done()
 			word := make([]byte, 8)
-			for j := 0; j < rounds; j++ {
+			for j := range rounds {
 				lock, err := g.Lock(ctx, "counter.lock", nil)
 				if err != nil {
 					t.Error(err)

@@ -145,10 +145,7 @@ func (l *Log) read(ctx context.Context, at logPosition, wait time.Duration) ([]*
 			window = l.enterReaders(ctx, at, waitLimit{begin, wait})
 		}
 		left := wait - time.Since(begin)
-		part := left
-		if part > logWait {
-			part = logWait
-		}
+		part := min(left, logWait)
 		if needsTime {
 			part = 0
 		}

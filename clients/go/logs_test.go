@@ -104,7 +104,7 @@ func TestFollowingALog(t *testing.T) {
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	for i := 0; i < 40; i++ { // more than the log can hold
+	for range 40 { // more than the log can hold
 		_, err := orders.Append(ctx, make([]byte, 50000))
 		check(t, err)
 	}
@@ -165,7 +165,7 @@ func TestReadersOfAReplacedLog(t *testing.T) {
 		}
 		until(func() bool { return time.Since(entry.Time) > 2*time.Millisecond })
 		check(t, g.DropRegion(ctx, "log/orders"))
-		for i := 0; i < 5; i++ {
+		for range 5 {
 			_, err = g.Log("orders").Append(ctx, "new")
 			check(t, err)
 		}
@@ -175,7 +175,7 @@ func TestReadersOfAReplacedLog(t *testing.T) {
 		t.Error("a follower gets", err)
 	}
 	ahead := g.Log("orders", SkipGaps)
-	for attempt := 0; attempt < 3; attempt++ { // the new log passes number 6 meanwhile
+	for range 3 { // the new log passes number 6 meanwhile
 		if _, err = polled.Read(ctx, 1, 0); !errors.Is(err, OutOfRange) {
 			t.Error("a reader that polls gets", err)
 		}

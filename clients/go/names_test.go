@@ -158,7 +158,7 @@ func checkStructuresByName(t *testing.T, shop, viewer *Grid) {
 	expectError(t, errorOf(viewer.Lock(ctx, "shop:leader", nil)), PermissionDenied, "")
 	expectOK(t, errorOf(shop.Log("shop:events").Append(ctx, "sold")))
 	expectOK(t, errorOf(mails.Put(ctx, "ana")))
-	for i := 0; i < 10; i++ { // more than a new queue has space for
+	for range 10 { // more than a new queue has space for
 		expectOK(t, errorOf(mails.Put(ctx, make([]byte, 200000))))
 	}
 	working, stop := context.WithCancel(ctx)
@@ -183,7 +183,7 @@ func TestRegionIsNotPlacedInAnotherUsersRange(t *testing.T) {
 }
 
 func TestSuspectFlagIsKept(t *testing.T) {
-	data := (&regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: "shop:cart", ID: 1, Length: 64, Alignment: 64}}).encode()
+	data := (&regionEntry{state: regionInUse, Name: "shop:cart", ID: 1, Length: 64, Alignment: 64}).encode()
 	data[12] = 4 | 16
 	e, valid := (&directory{size: 1 << 20, segment: 1 << 20, slots: 16}).decodeEntry(data)
 	if !valid || !e.suspect || string(e.encode()) != string(data) {

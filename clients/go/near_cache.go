@@ -39,9 +39,7 @@ type nearReading struct {
 
 // isValid reports whether the reading may still be returned. The monotonic clock stops during a suspend, and the wall clock can be set back, so it checks both.
 func (r *nearReading) isValid(now time.Time, maxAge time.Duration) bool {
-	if r.lifetime < maxAge {
-		maxAge = r.lifetime
-	}
+	maxAge = min(maxAge, r.lifetime)
 	return maxAge > 0 && now.Sub(r.sentAt) < maxAge && now.UnixNano()-r.sentAt.UnixNano() < int64(maxAge)
 }
 

@@ -120,10 +120,7 @@ func (r *Reader) next() ([]byte, error) {
 // prefetch starts reading further pieces, up to the read-ahead limit.
 func (r *Reader) prefetch() {
 	for r.at < r.end && len(r.pieces) < aheadPieces {
-		length := r.length
-		if length > r.end-r.at {
-			length = r.end - r.at
-		}
+		length := min(r.length, r.end-r.at)
 		if r.length < aheadLast {
 			r.length *= 2
 		}

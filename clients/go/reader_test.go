@@ -79,7 +79,7 @@ func TestReadAhead(t *testing.T) {
 	one, ended := make([]byte, 1), make(chan error)
 	read := func() { _, err := r.Read(one); ended <- err }
 	go read()
-	for i := 0; i < aheadPieces; i++ {
+	for range aheadPieces {
 		receive()
 	}
 	cancel()

@@ -114,10 +114,7 @@ func (r *Region) Wait(ctx context.Context, offset uint64, expected []byte) error
 		most, isLast := time.Duration(waitMost), false
 		if deadline, limited := ctx.Deadline(); limited {
 			left := time.Until(deadline)
-			margin := left / 2
-			if margin > waitMargin {
-				margin = waitMargin
-			}
+			margin := min(left/2, waitMargin)
 			if isLast = left-margin <= most; isLast {
 				most = left - margin
 			}

@@ -23,8 +23,7 @@ const (
 // call as `call`, and errors name `op`.
 func (g *Grid) askDirectoryNode(ctx context.Context, op, call string, request *pbRequest, accept func(*pbResponse) bool) (*pbResponse, error) {
 	response, err := g.askNode(ctx, call, len(g.nodes)-1, request, accept)
-	var fail *Error
-	if errors.As(err, &fail) {
+	if fail, ok := errors.AsType[*Error](err); ok {
 		fail.Op = op
 	}
 	return response, withUpgradeAdvice(err)
@@ -38,9 +37,7 @@ func (g *Grid) requestChange(ctx context.Context, op string, bytes uint64, reque
 		return nil, err
 	}
 	defer admitted.end(&err)
-	if bytes > g.TotalSize() {
-		bytes = g.TotalSize()
-	}
+	bytes = min(bytes, g.TotalSize())
 	factor := time.Duration(1 + bytes/bytesPerTimeout)
 	if _, limited := ctx.Deadline(); !limited && g.config.Timeout > 0 && g.config.Timeout <= math.MaxInt64/factor {
 		var cancel context.CancelFunc
@@ -48,8 +45,7 @@ func (g *Grid) requestChange(ctx context.Context, op string, bytes uint64, reque
 		defer cancel()
 	}
 	response, err := g.askDirectoryNode(exemptFromWindows(ctx), op, strings.ReplaceAll(op, " ", "_"), request, accept)
-	var fail *Error
-	if errors.As(err, &fail) {
+	if fail, ok := errors.AsType[*Error](err); ok {
 		switch fail.Status {
 		case Unavailable, DeadlineExceeded, Cancelled, Internal, Unknown:
 			fail.Spans, fail.changed = []Span{{g.Size() - dirPage, dirHeader, Maybe}}, true

@@ -168,8 +168,8 @@ func (e *regionEntry) formatLayout() string {
 
 // newEntry validates a region's specification and returns it as a directory entry.
 func (g *Grid) newEntry(spec *NewRegion) (*regionEntry, *Error) {
-	e := &regionEntry{state: regionInUse, RegionInfo: RegionInfo{Name: shownName(spec.Name), Address: spec.At, Length: spec.Length, Type: spec.Type,
-		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: uniqueCreationTime(), InPlace: spec.InPlace, OneNode: spec.OnNode}}
+	e := &regionEntry{state: regionInUse, Name: shownName(spec.Name), Address: spec.At, Length: spec.Length, Type: spec.Type,
+		Shape: append([]uint64(nil), spec.Shape...), Alignment: spec.Alignment, Created: uniqueCreationTime(), InPlace: spec.InPlace, OneNode: spec.OnNode}
 	if fail := checkRegionName(spec.Name); fail != nil {
 		return nil, fail
 	}

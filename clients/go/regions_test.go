@@ -427,7 +427,7 @@ func TestRacingCreators(t *testing.T) {
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	created := map[uint64]string{}
-	for i := 0; i < 16; i++ {
+	for i := range 16 {
 		all.Add(1)
 		go func(name string) {
 			defer all.Done()
@@ -495,7 +495,7 @@ func TestRegionIsConfirmedByAnotherCall(t *testing.T) {
 		check(t, counter.Read(ctx, 0, make([]byte, 8)))
 		return err
 	}})
-	for want := uint64(0); want < 2; want++ {
+	for want := range uint64(2) {
 		if before, err := counter.FetchAdd(ctx, 0, 1); before != want || err != nil {
 			t.Error(before, err)
 		}

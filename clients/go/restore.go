@@ -172,10 +172,7 @@ func (r *restoreRun) moveRegions(g *Grid) *Error {
 // forEachRun is like Snapshot.forEachRun, but applies the directory patches.
 func (r *restoreRun) forEachRun(from, to uint64, put func(address uint64, data []byte, zeros uint64) error) error {
 	for _, p := range r.patches {
-		end := p.address + p.length
-		if end > to {
-			end = to
-		}
+		end := min(p.address+p.length, to)
 		if p.length == 0 || from >= end || p.address >= to {
 			continue
 		}
@@ -228,9 +225,7 @@ func (r *restoreRun) forEachNode(ctx context.Context, nodes []*node, do func(con
 	defer cancel()
 	var all sync.WaitGroup
 	for _, n := range nodes {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			if fail := do(inner, n); fail != nil {
 				r.mu.Lock()
 				if r.fail == nil {
@@ -239,7 +234,7 @@ func (r *restoreRun) forEachNode(ctx context.Context, nodes []*node, do func(con
 				r.mu.Unlock()
 				cancel()
 			}
-		}()
+		})
 	}
 	all.Wait()
 	return r.fail
@@ -341,7 +336,7 @@ func (r *restoreRun) sendSegment(ctx context.Context, n *node) *Error {
 		}
 		return send(address, data, zeros)
 	})
-	for i := 0; i < restoreParts; i++ { // wait for all requests to finish
+	for range restoreParts { // wait for all requests to finish
 		inFlight <- struct{}{}
 	}
 	select {
@@ -381,10 +376,7 @@ func (s *Snapshot) forEachRun(from, to uint64, put func(address uint64, data []b
 	at := from
 	zerosUpTo := func(end uint64) error {
 		for at < end {
-			zeros := end - at
-			if zeros > zerosMax {
-				zeros = zerosMax
-			}
+			zeros := min(end-at, zerosMax)
 			if err := put(at, nil, zeros); err != nil {
 				return err
 			}
@@ -409,9 +401,7 @@ func (s *Snapshot) forEachRun(from, to uint64, put func(address uint64, data []b
 			if err == nil && begin > at {
 				err = zerosUpTo(begin)
 			}
-			if end > to {
-				end = to
-			}
+			end = min(end, to)
 			for err == nil && at < end {
 				data, zeros := w.nextRun(at, end)
 				err = put(at, data, zeros)

@@ -59,9 +59,9 @@ func TestStepsInTransactions(t *testing.T) {
 func TestStepsFindTheirRegions(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	ctx, one, other := patient(t), g.Dict("one", DictSize(1<<20)), g.Dict("other", DictSize(1<<20))
-	for turn := 0; turn < 60; turn++ {
+	for turn := range 60 {
 		items := []Item{AddToEntry(other, "turns", 1, nil)}
-		for i := 0; i < 20; i++ {
+		for i := range 20 {
 			items = append(items, PutEntry(one, fmt.Sprint(turn, i), strings.Repeat("x", 1500)))
 		}
 		check(t, g.Transact(ctx, items...))
@@ -84,7 +84,7 @@ func TestJobsCountOnceDespiteKills(t *testing.T) {
 	defer stop()
 	var ended atomic.Int32
 	done := make(chan error)
-	for i := 0; i < 3; i++ {
+	for range 3 {
 		go func() {
 			done <- work.Work(ctx, func(ctx context.Context, job *Job) error {
 				var number string
@@ -97,7 +97,7 @@ func TestJobsCountOnceDespiteKills(t *testing.T) {
 			})
 		}()
 	}
-	for i := 0; i < all; i++ {
+	for i := range all {
 		_, err := work.Put(patient(t), fmt.Sprint(i))
 		check(t, err)
 		if i%50 == 25 {
@@ -105,10 +105,10 @@ func TestJobsCountOnceDespiteKills(t *testing.T) {
 			s.do(t, "start", 0)
 		}
 	}
-	for i := 0; i < 3; i++ {
+	for range 3 {
 		<-done
 	}
-	for i := 0; i < all; i++ {
+	for i := range all {
 		if sum, err := counts.Add(patient(t), fmt.Sprint(i), 0); sum != 1 || err != nil {
 			t.Error(i, sum, err)
 		}
@@ -161,9 +161,9 @@ func TestStepsOnSeveralNodesFindTheirRegions(t *testing.T) {
 	_, g := serve(t, 2, "8MiB")
 	north, south := twoDicts(t, g)
 	ctx := patient(t)
-	for turn := 0; turn < 60; turn++ {
+	for turn := range 60 {
 		items := []Item{AddToEntry(north, "turns", 1, nil)}
-		for i := 0; i < 20; i++ {
+		for i := range 20 {
 			items = append(items, PutEntry(south, fmt.Sprint(turn, " ", i), strings.Repeat("x", 1500)))
 		}
 		check(t, g.Transact(ctx, items...))
@@ -187,10 +187,8 @@ func TestMultiNodeTransfersSurviveKills(t *testing.T) {
 	const goroutines, each = 8, 40
 	var moved atomic.Int32
 	var moving sync.WaitGroup
-	for i := 0; i < goroutines; i++ {
-		moving.Add(1)
-		go func() {
-			defer moving.Done()
+	for i := range goroutines {
+		moving.Go(func() {
 			from, to := north, south
 			if i%2 == 0 {
 				from, to = south, north
@@ -203,15 +201,15 @@ func TestMultiNodeTransfersSurviveKills(t *testing.T) {
 				}
 				moved.Add(1)
 			}
-		}()
+		})
 	}
 	sum := func() (amounts, moves int64) {
 		var found [14]int64
 		items := []Item{AddToEntry(north, "n", 0, &found[0]), AddToEntry(south, "n", 0, &found[1])}
-		for n := 0; n < 7; n++ {
+		for n := range 7 {
 			items = append(items, AddToEntry(both, fmt.Sprint("less ", n), 0, &found[2+n]))
 		}
-		for n := 0; n < 5; n++ {
+		for n := range 5 {
 			items = append(items, AddToEntry(both, fmt.Sprint(n), 0, &found[9+n]))
 		}
 		check(t, g.Transact(ctx, items...))
@@ -222,7 +220,7 @@ func TestMultiNodeTransfersSurviveKills(t *testing.T) {
 		}
 		return amounts, moves
 	}
-	for i := 0; i < 4; i++ {
+	for i := range 4 {
 		until(func() bool { return int(moved.Load()) >= i*goroutines*each/8 || t.Failed() })
 		s.do(t, "kill", i%2)
 		s.do(t, "start", i%2)

@@ -43,9 +43,7 @@ func (w *stepWait) ms() uint32 {
 	if left <= 0 {
 		return 0
 	}
-	if left > waitMost {
-		left = waitMost
-	}
+	left = min(left, waitMost)
 	return uint32((left + time.Millisecond - 1) / time.Millisecond)
 }
 

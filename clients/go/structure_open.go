@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"errors"
+	"slices"
 )
 
 // Opens the parts of a structure, and creates those that are missing. docs/reference/protocol.md has the rules.
@@ -195,12 +196,7 @@ func (o *opener) openSplit(ctx context.Context) (all []*partRegion, total *pbOpe
 }
 
 func (o *opener) mustOpen(hashes hashRange) bool {
-	for _, hash := range o.suspects {
-		if hashes.contains(hash) {
-			return true
-		}
-	}
-	return o.count
+	return o.count || slices.ContainsFunc(o.suspects, hashes.contains)
 }
 
 func (o *opener) openSplitPart(ctx context.Context, e *regionEntry) (*pbOpenPartResult, error) {

@@ -21,9 +21,7 @@ func TestTakeover(t *testing.T) {
 	var mu sync.Mutex
 	created, longest := make([]uint64, 2*len(g.nodes)), time.Duration(0)
 	for i := range created {
-		done.Add(1)
-		go func() {
-			defer done.Done()
+		done.Go(func() {
 			node := i % len(g.nodes)
 			word := make([]byte, 8)
 			for {
@@ -43,12 +41,10 @@ func TestTakeover(t *testing.T) {
 				}
 				mu.Lock()
 				created[i]++
-				if elapsed := time.Since(begin); elapsed > longest {
-					longest = elapsed
-				}
+				longest = max(longest, time.Since(begin))
 				mu.Unlock()
 			}
-		}()
+		})
 	}
 	for i, signal := range []string{"SIGKILL", "SIGSTOP", "SIGKILL", "SIGSTOP"} {
 		s.do(t, "lose", i%len(g.nodes), signal)

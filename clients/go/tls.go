@@ -204,8 +204,7 @@ func readPEM(path, what, remedy string) ([]byte, *Error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		reason := err
-		var known *fs.PathError
-		if errors.As(err, &known) {
+		if known, ok := errors.AsType[*fs.PathError](err); ok {
 			reason = known.Err
 		}
 		if errors.Is(err, fs.ErrPermission) {
@@ -389,10 +388,7 @@ func (s *tlsSocket) send(frames *net.Buffers) (written int64, err error) {
 	for {
 		for sealing := 0; len(*frames) > 0 && sealing < tlsBatchBytes; {
 			next := &(*frames)[0]
-			n := len(*next)
-			if n > tlsBatchBytes {
-				n = tlsBatchBytes
-			}
+			n := min(len(*next), tlsBatchBytes)
 			if _, err = s.tls.Write((*next)[:n]); err != nil {
 				return written, err
 			}

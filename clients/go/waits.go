@@ -38,9 +38,7 @@ func awaitRetry(ctx context.Context, err error) bool {
 // awaitSpace pauses before the next attempt to create the structure, for at most `left`. The next request reports a cancellation.
 func (s *structure) awaitSpace(ctx context.Context, left time.Duration, refusal error) {
 	s.grid.warnOnce(s.region, "is awaited until there is space for it: %v", refusal)
-	if left > fullPause {
-		left = fullPause
-	}
+	left = min(left, fullPause)
 	pause(ctx, 1, left, left)
 }
 
@@ -107,11 +105,7 @@ func waitAtMost(group *sync.WaitGroup, timeout time.Duration) {
 func concurrently(count int, do func(i int)) {
 	var others sync.WaitGroup
 	for i := 1; i < count; i++ {
-		others.Add(1)
-		go func() {
-			defer others.Done()
-			do(i)
-		}()
+		others.Go(func() { do(i) })
 	}
 	if count > 0 {
 		do(0)

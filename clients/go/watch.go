@@ -83,11 +83,7 @@ func (g *Grid) watch(ctx context.Context, address, length uint64, region *Region
 			p := g.watchPart(address, length)
 			p.region = region
 			address, length = address+p.request.Length, length-p.request.Length
-			parts.Add(1)
-			go func() {
-				defer parts.Done()
-				p.follow(inner, events)
-			}()
+			parts.Go(func() { p.follow(inner, events) })
 		}
 		for {
 			select {
@@ -145,10 +141,7 @@ func (p *watchedPart) pageRange(page uint32) (from, to uint64) {
 	if page > 0 {
 		from = uint64(page)*pageBytes - before
 	}
-	if to = uint64(page+1)*pageBytes - before; to > p.request.Length {
-		to = p.request.Length
-	}
-	return from, to
+	return from, min(uint64(page+1)*pageBytes-before, p.request.Length)
 }
 
 // isValidResponse reports whether a Watch response is well formed.
@@ -177,7 +170,7 @@ func (p *watchedPart) follow(ctx context.Context, to chan<- watchEvent) {
 		}
 	}
 	part := func(kind ChangeKind) watchEvent {
-		return watchEvent{Change: Change{Kind: kind, Node: p.node.number, Address: p.request.Address, Length: p.request.Length}}
+		return watchEvent{Kind: kind, Node: p.node.number, Address: p.request.Address, Length: p.request.Length}
 	}
 	for going := true; going; {
 		limited, cancel := context.WithTimeout(ctx, watchTimeout)
@@ -223,12 +216,7 @@ func (p *watchedPart) poll(ctx context.Context, n *node) (response *pbResponse, 
 }
 
 func (p *watchedPart) hasAllPages() bool {
-	for _, version := range p.request.Seen {
-		if version == 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.Contains(p.request.Seen, 0)
 }
 
 // applyResult reports the changes in a response. It returns false if the consumer has stopped.

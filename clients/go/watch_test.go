@@ -77,7 +77,7 @@ func TestWatch(t *testing.T) {
 
 func TestWatchRefused(t *testing.T) {
 	g := open(t, "")
-	region := &Region{RegionInfo: RegionInfo{Name: "r", Length: 8}, grid: g}
+	region := &Region{Name: "r", Length: 8, grid: g}
 	for _, c := range []struct {
 		watch iter.Seq2[Change, error]
 		want  Status

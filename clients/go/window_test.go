@@ -15,7 +15,7 @@ import (
 // startBurst runs each call in its own goroutine, and returns the channel of their results.
 func startBurst(count int, call func(i int) error) <-chan error {
 	results := make(chan error, count)
-	for i := 0; i < count; i++ {
+	for i := range count {
 		go func(i int) { results <- call(i) }(i)
 	}
 	return results
@@ -132,7 +132,7 @@ func TestBurstOfMoreLocksThanNames(t *testing.T) {
 		})
 		until(func() bool { return countRequests(t, g)["take"] >= count })
 		close(proceed)
-		for i := 0; i < count; i++ {
+		for range count {
 			if err := <-results; errors.Is(err, FailedPrecondition) {
 				late = err
 			} else {
@@ -173,12 +173,12 @@ func TestBurstToASilentNode(t *testing.T) {
 		t.Error(err)
 	}
 	cancel()
-	for i := 0; i < waiting; i++ {
+	for range waiting {
 		if err := <-unsent; !errors.As(err, &fail) || fail.Status != Cancelled || !fail.Unchanged() {
 			t.Fatal(err)
 		}
 	}
-	for i := 0; i < 2*windowCalls; i++ {
+	for range 2 * windowCalls {
 		if err := <-sent; !errors.Is(err, Cancelled) {
 			t.Fatal(err)
 		}
@@ -202,7 +202,7 @@ func TestReleasesPassAFullWindow(t *testing.T) {
 	until(func() bool { return countWaiters(g) >= windowCalls })
 	check(t, errorOf(job.Done(ctx)))
 	close(proceed)
-	for i := 0; i < 3*windowCalls; i++ {
+	for range 3 * windowCalls {
 		check(t, <-results)
 	}
 }
@@ -243,7 +243,7 @@ func TestMostReadersOfALogWaitInTheLibrary(t *testing.T) {
 	until(func() bool { return countWaiters(g) == waiting })
 	check(t, errorOf(news.Read(ctx, 0, time.Millisecond)))
 	check(t, errorOf(news.Append(ctx, 1)))
-	for i := 0; i < windowCalls+waiting; i++ {
+	for range windowCalls + waiting {
 		check(t, <-results)
 	}
 }

@@ -323,9 +323,7 @@ func (r *workerRun) finishJob(ctx context.Context, job *Job, reason error) error
 		return q.finishJob(ctx, job, reason)
 	}
 	finished, detached := make(chan error), make(chan struct{})
-	r.unsettled.Add(1)
-	go func() {
-		defer r.unsettled.Done()
+	r.unsettled.Go(func() {
 		err := q.finishJob(ctx, job, reason)
 		select {
 		case finished <- err:
@@ -334,7 +332,7 @@ func (r *workerRun) finishJob(ctx context.Context, job *Job, reason error) error
 				q.failed(job, err)
 			}
 		}
-	}()
+	})
 	timer := time.NewTimer(workerNodeTimeout)
 	defer timer.Stop()
 	select {

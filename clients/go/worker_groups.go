@@ -114,7 +114,7 @@ func (r *workerRun) regroup() {
 		n := q.grid.nodeAt(part.Address)
 		group := newest[n]
 		if group == nil || len(group.parts) == groupMax {
-			group = &queueGroup{node: n, selection: selection{more: true}}
+			group = &queueGroup{node: n, more: true}
 			groups, newest[n] = append(groups, group), group
 		}
 		group.indexes, group.parts = append(group.indexes, i), append(group.parts, part)

@@ -151,7 +151,7 @@ func testWorkerGrace(t *testing.T, g *Grid, q *Queue) {
 
 // When Run returns, the worker holds no job, whenever it was stopped.
 func testWorkerStopsWhileTaking(t *testing.T, g *Grid, high, low *Queue) {
-	for i := 0; i < 100; i++ {
+	for i := range 100 {
 		ctx, stop := context.WithCancel(patient(t))
 		ran, ended := false, make(chan error)
 		worker := g.Worker([]*Queue{high, low}[i%2:]...)
@@ -240,7 +240,7 @@ func testCloseAwaitsStoppedWorker(t *testing.T, own *Grid, q *Queue) {
 		stop()
 		go func() { closed <- own.Close() }()
 		until(func() bool { _, err := ownQueue.Take(ctx, 0); return errors.Is(err, Cancelled) })
-		for i := 0; i < 10; i++ {
+		for range 10 {
 			expectCounts(t, ownQueue, JobCounts{Taken: 1})
 		}
 		return nil

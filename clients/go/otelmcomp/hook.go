@@ -67,8 +67,7 @@ func describe(call mcomp.Call) []attribute.KeyValue {
 
 func explain(err error) []attribute.KeyValue {
 	found := []attribute.KeyValue{attribute.String("error.type", fmt.Sprintf("%T", err))}
-	var failure *mcomp.Error
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*mcomp.Error](err); ok {
 		found = append(found, attribute.String("db.response.status_code", failure.Status.Error()))
 	}
 	return found

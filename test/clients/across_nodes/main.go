@@ -37,7 +37,7 @@ func transfer(ctx context.Context, grid *mcomp.Grid, name string, count int) err
 // put enqueues jobs, and counts each in a dictionary on another node.
 func put(ctx context.Context, grid *mcomp.Grid, name string, count int) error {
 	mails, noted := grid.Jobs("mails", &mcomp.JobOptions{Attempts: 10000}), grid.Dict("noted")
-	for i := 0; i < count; i++ {
+	for i := range count {
 		if err := grid.Transact(ctx, mcomp.PutJob(mails, 0, fmt.Sprint(name, " ", i)), mcomp.AddToEntry(noted, name, 1, nil)); err != nil {
 			return err
 		}

@@ -77,7 +77,7 @@ func checkGet(entries *mcomp.Dict, key string) {
 // scan returns the keys that fill has written, and checks their values. After each, it calls visit with their number so far.
 func scan(entries *mcomp.Dict, visit func(seen int)) map[string]bool {
 	keys := map[string]bool{}
-	entries.All(ctx)(func(e mcomp.DictEntry, err error) bool {
+	for e, err := range entries.All(ctx) {
 		var value string
 		if check(err); strings.Contains(e.Key, "/") {
 			check(e.Decode(&value))
@@ -85,8 +85,7 @@ func scan(entries *mcomp.Dict, visit func(seen int)) map[string]bool {
 			keys[e.Key] = true
 			visit(len(keys))
 		}
-		return true
-	})
+	}
 	return keys
 }
 
@@ -118,7 +117,7 @@ func fill(count int) {
 				written++
 			}
 		})
-		for number := 0; number < before; number++ {
+		for number := range before {
 			assert(keys[keyOf(number)], "missing: ", keyOf(number))
 		}
 	}

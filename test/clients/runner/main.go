@@ -160,12 +160,11 @@ func runDict(s step) (value any, err error) {
 		return s.dict().Len(ctx)
 	case "items":
 		items := []any{}
-		s.dict().Scan(ctx, text(s.Prefix))(func(entry mcomp.DictEntry, failure error) bool {
+		for entry, failure := range s.dict().Scan(ctx, text(s.Prefix)) {
 			if err = failure; err == nil {
 				items = append(items, []any{entry.Key, decoded(&entry)})
 			}
-			return true
-		})
+		}
 		value = items
 	case "clear":
 		err = s.dict().Clear(ctx)
@@ -408,9 +407,8 @@ func run(s step) (any, error) {
 		for _, change := range s.Steps {
 			items = append(items, change.item())
 		}
-		var refused *mcomp.StepError
 		err := grids[s.Grid].Transact(ctx, items...)
-		if errors.As(err, &refused) {
+		if refused, ok := errors.AsType[*mcomp.StepError](err); ok {
 			return refused.Item, nil
 		}
 		return true, err

@@ -34,7 +34,7 @@ func check(err error) {
 
 func cache(grid *mcomp.Grid, _ string, count int) {
 	pages := grid.Cache("pages", 1<<20, mcomp.Expire(time.Hour))
-	for number := 0; number < count; number++ {
+	for number := range count {
 		key, page := fmt.Sprint("/", number), fmt.Sprintf("page %d %s", number, strings.Repeat("x", 2000))
 		found := page
 		if !must(pages.Get(ctx, key, &found)) {
@@ -47,7 +47,7 @@ func cache(grid *mcomp.Grid, _ string, count int) {
 
 func limiter(grid *mcomp.Grid, _ string, count int) {
 	logins := grid.Limiter("logins", 100, 1000*time.Hour)
-	for number := 0; number < count; number++ {
+	for range count {
 		if must(logins.Allow(ctx, "ana")).Allowed {
 			fmt.Println("allowed")
 		}
@@ -56,7 +56,7 @@ func limiter(grid *mcomp.Grid, _ string, count int) {
 
 func sessions(grid *mcomp.Grid, name string, count int) {
 	sessions := grid.Dict("sessions")
-	for number := 0; number < count; number++ {
+	for number := range count {
 		var found session
 		check(sessions.Put(ctx, name, session{number}))
 		must(sessions.Add(ctx, "visits", 1))
@@ -68,14 +68,14 @@ func sessions(grid *mcomp.Grid, name string, count int) {
 
 func events(grid *mcomp.Grid, name string, count int) {
 	orders := grid.Log("orders")
-	for number := 0; number < count; number++ {
+	for number := range count {
 		must(orders.Append(ctx, fmt.Sprint(name, " ", number)))
 	}
 }
 
 func put(grid *mcomp.Grid, name string, count int) {
 	mails := grid.Jobs("mails", &mcomp.JobOptions{Attempts: 10000})
-	for number := 0; number < count; number++ {
+	for number := range count {
 		must(mails.Put(ctx, fmt.Sprint(name, " ", number)))
 	}
 }

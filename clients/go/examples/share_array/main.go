@@ -38,7 +38,7 @@ func main() {
 	for missing := true; missing; {
 		missing = false
 		check(done.Read(ctx, 0, filled))
-		for part := uint64(0); part < parts; part++ {
+		for part := range uint64(parts) {
 			if filled[8*part] == 0 {
 				missing = true
 				err = fill(ctx, grid, part, table, done)
@@ -65,7 +65,7 @@ func fill(ctx context.Context, grid *mcomp.Grid, part uint64, table, done *mcomp
 	defer lock.Release()
 	var data []byte
 	for row := part * rows / parts; row < (part+1)*rows/parts; row++ {
-		for column := uint64(0); column < columns; column++ {
+		for column := range uint64(columns) {
 			data = binary.LittleEndian.AppendUint64(data, math.Float64bits(float64(row*column)))
 		}
 	}

@@ -56,7 +56,7 @@ func (s source) displayName(d protoreflect.Descriptor) string { return s.prefix 
 
 // camel converts a name such as COPY_ROLE_PRIMARY to CopyRolePrimary.
 func camel(name string) (out string) {
-	for _, word := range strings.Split(name, "_") {
+	for word := range strings.SplitSeq(name, "_") {
 		out += word[:1] + strings.ToLower(word[1:])
 	}
 	return out

@@ -15,7 +15,7 @@ import (
 	"log"
 	"math/rand"
 	"os"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -252,7 +252,7 @@ func measure(ctx context.Context, call call, generators []*rand.Rand, duration t
 	for _, batch := range latencies {
 		samples = append(samples, batch...)
 	}
-	sort.Slice(samples, func(i, j int) bool { return samples[i] < samples[j] })
+	slices.Sort(samples)
 	json.NewEncoder(os.Stdout).Encode(map[string]float64{"p50_ns": float64(samples[len(samples)/2]), "per_second": float64(len(samples)) / elapsed.Seconds(),
 		"calls": float64(len(samples)), "processor_ns": float64(used) / float64(len(samples))})
 }

@@ -15,10 +15,10 @@ import (
 
 func putAll(dict *mcomp.Dict, count int) (failures int, first string) {
 	results := make(chan error, count)
-	for i := 0; i < count; i++ {
-		go func(i int) { results <- dict.Put(context.Background(), "user"+strconv.Itoa(i), i) }(i)
+	for i := range count {
+		go func() { results <- dict.Put(context.Background(), "user"+strconv.Itoa(i), i) }()
 	}
-	for i := 0; i < count; i++ {
+	for range count {
 		if err := <-results; err != nil {
 			if failures++; failures == 1 {
 				first = err.Error()
