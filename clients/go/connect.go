@@ -60,8 +60,7 @@ func (c *Config) discover(ctx context.Context) *Error {
 
 // discoverAddresses gets the addresses of all nodes from the one that has responded.
 func (c *Config) discoverAddresses(ctx context.Context, first *node, hello *pbHelloResult) *Error {
-	initial, count, number, isPair := int(hello.Nodes), int(hello.NodeCount), int(hello.Node), hello.SecondAddress != ""
-	count = max(count, initial)
+	initial, count, number, isPair := int(hello.Nodes), int(max(hello.NodeCount, hello.Nodes)), int(hello.Node), hello.SecondAddress != ""
 	if initial == 0 || count > nodesMax || number >= count {
 		return first.nonsense("it is node %d of %d", number, count)
 	}

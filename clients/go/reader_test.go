@@ -5,10 +5,10 @@ package mcomp
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
-	"math/rand"
 	"testing"
 	"testing/iotest"
 )

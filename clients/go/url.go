@@ -201,8 +201,7 @@ func (c *Config) setURL(name, value string, given map[string]bool) (problem stri
 
 // suggestOption returns a hint for an unknown option: the closest valid name, or else the list of options.
 func suggestOption(name string) string {
-	nearest, least := "", (len(name)+2)/3+1
-	least = max(least, 2)
+	nearest, least := "", max((len(name)+2)/3+1, 2)
 	for _, option := range urlOptions {
 		if edits := editDistance(name, option.name); edits < least {
 			nearest, least = option.name, edits

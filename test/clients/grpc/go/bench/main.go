@@ -12,7 +12,7 @@ import (
 	"log"
 	"math/rand"
 	"runtime/debug"
-	"sort"
+	"slices"
 	"sync"
 	"time"
 
@@ -137,7 +137,7 @@ func measure(run operation, conns []*grpc.ClientConn, depth int, duration time.D
 	var mutex sync.Mutex
 	var latencies []time.Duration
 	total, count, start := 0, len(conns)*depth, time.Now()
-	for i := 0; i < count; i++ {
+	for i := range count {
 		callers.Add(1)
 		go func(first int) {
 			defer callers.Done()
@@ -154,7 +154,7 @@ func measure(run operation, conns []*grpc.ClientConn, depth int, duration time.D
 	}
 	callers.Wait()
 	seconds := time.Since(start).Seconds()
-	sort.Slice(latencies, func(a, b int) bool { return latencies[a] < latencies[b] })
+	slices.Sort(latencies)
 	fmt.Printf("{\"per_second\": %g, \"p50_us\": %g, \"calls\": %d}\n", float64(total)/seconds, latencies[len(latencies)/2].Seconds()*1e6, len(latencies))
 }
 
