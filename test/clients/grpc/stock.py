@@ -74,6 +74,8 @@ class Driver:
 @contextlib.contextmanager
 def dev_grid():
     """Runs `mcomp dev`, and yields the address of its first node."""
+    for name in ("MCOMP_CA", "MCOMP_CERT", "MCOMP_KEY"):  # an earlier test's grid with TLS has set them
+        os.environ.pop(name, None)
     with subprocess.Popen(
         [program("mcomp"), "dev", "--free-ports", "--size", "32MiB", "--no-web", "--json"],
         stdout=subprocess.PIPE,

@@ -17,6 +17,7 @@ PROTO = TOP / "proto/mcomp/api/v1/api.proto"
 BUILD = pathlib.Path(program("mcomp")).parents[2] / "clients"
 GRPCURL = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.4"
 QUICK_JVM = "-XX:TieredStopAtLevel=1"  # the optimizing compiler costs short programs more than it saves
+NATIVE_ACCESS = "--enable-native-access=ALL-UNNAMED"  # gRPC's transport loads native libraries
 
 
 def prepare(language, files):
@@ -66,7 +67,7 @@ def compile_java() -> str:
 
 @functools.cache
 def build_java():
-    java = ["java", QUICK_JVM, "-cp", compile_java()]
+    java = ["java", QUICK_JVM, NATIVE_ACCESS, "-cp", compile_java()]
     return {name: [*java, name.title()] for name in ("driver", "example", "counter", "drain", "probe")}
 
 
