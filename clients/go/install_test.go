@@ -136,6 +136,8 @@ func TestFromGit(t *testing.T) {
 	p.module("program", "require example.com/library v0.0.0\nreplace example.com/library => ../library\n"+dependencies,
 		strings.Replace(readmeProgram(t), "import (", "import (\n_ \"example.com/library\"", 1))
 	p.check("program")
+	s, _ := serve(t, 1, "2MiB") // on the shared grid, the program's dictionary would take addresses that other tests write
+	p.env = append(p.env, "MCOMP_CONFIG="+s.Config)
 	if out := p.run("program", "go", "run", unoptimized, "."); !strings.HasPrefix(out, "hello, visitor ") {
 		t.Error(out)
 	}
