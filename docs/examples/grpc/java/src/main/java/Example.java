@@ -2,6 +2,7 @@
 // Writes and reads bytes, counts a visit under a lock, and saves a snapshot of the grid to backup.mcsnap.
 //
 //     mkdir -p src/main/proto && cp /usr/share/mcomp/proto/mcomp/api/v1/api.proto src/main/proto
+//     export MAVEN_OPTS=--enable-native-access=ALL-UNNAMED
 //     mvn -q compile exec:java -Dexec.args=127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102
 //
 // For TLS, add four arguments: demo tls/ca.crt tls/user-bo.crt tls/user-bo.key
