@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The build steps between protoc and tsc. They check no types: tsc does that for all sources.
-import {readdirSync, readFileSync, rmSync, writeFileSync} from "node:fs";
+import {globSync, readFileSync, rmSync, writeFileSync} from "node:fs";
 import {build} from "esbuild";
 
-const OPTIONS = {platform: "node", target: "es2022", logLevel: "warning"};
+const OPTIONS = {platform: "node", target: "node26", logLevel: "warning"};
 
 /** Returns the copyright notices of the protobuf runtime, which must accompany a copy of its code. */
 function readNotices() {
@@ -28,19 +28,11 @@ async function bundleLeaseThread() {
     writeFileSync("src/gen/lease_thread_source.ts", `export const SOURCE: string = ${source};\n`);
 }
 
-function listSources(directory) {
-    return readdirSync(directory, {withFileTypes: true})
-        .flatMap((entry) => {
-            const path = `${directory}/${entry.name}`;
-            return entry.isDirectory() ? listSources(path) : path;
-        })
-        .filter((path) => path.endsWith(".ts") && !path.endsWith(".d.ts"));
-}
-
 /** Writes the ES modules that bundlers use in place of tsc's CommonJS. */
 async function buildModules() {
     rmSync("dist/module", {recursive: true, force: true});
-    await build({...OPTIONS, entryPoints: listSources("src"), format: "esm", outdir: "dist/module"});
+    const entryPoints = globSync("src/**/*.ts", {exclude: ["**/*.d.ts"]});
+    await build({...OPTIONS, entryPoints, format: "esm", outdir: "dist/module"});
     writeFileSync("dist/module/package.json", '{"type": "module"}\n');
 }
 

@@ -329,8 +329,7 @@ export class Grid extends EventEmitter {
         for (const {address, length, data} of all) {
             const bytes = data ?? reads[reads.push(Buffer.allocUnsafe(length)) - 1]!;
             for (const {node, address: from, length: here, offset} of splitRange(this.context, address, length)) {
-                const list = parts.get(node) ?? [];
-                parts.set(node, list);
+                const list = parts.getOrInsert(node, []);
                 list.push({write: data !== undefined, address: from, length: here, bytes: bytes.subarray(offset, offset + here), at: at + offset});
             }
             at += length;

@@ -3,6 +3,8 @@
  *
  *  Begin with {@link Grid.open}; snapshot files are read with {@link SnapshotFile.open}.
  *  @packageDocumentation */
+/// <reference types="node" preserve="true" />
+import "./base/runtime.js";
 import "./inspect.js";
 export type {CallOptions} from "./conn/call.js";
 export {type Endpoint, type GridConfig, loadConfig, type NodeConfig, parseConfig} from "./base/config.js";

@@ -6,7 +6,7 @@ import {inspect} from "node:util";
 import {CompareFailed, Grid} from "../src/index.js";
 import {failure, PATIENCE, TestGrid} from "./lib.js";
 
-test("using releases locks and closes grids at the end of a block", {skip: !Symbol.asyncDispose}, () =>
+test("using releases locks and closes grids at the end of a block", () =>
     TestGrid.with({nodes: 1}, async (servers) => {
         const open = () => Grid.open({config: servers.config, timeoutMs: PATIENCE, connectTimeoutMs: PATIENCE});
         let closedGrid: Grid;
@@ -21,8 +21,7 @@ test("using releases locks and closes grids at the end of a block", {skip: !Symb
             (await other.lock("using")).release(); // the first grid is still open
         }
         assert.equal((await failure(closedGrid.read(0, 1))).status, "CANCELLED");
-    }),
-);
+    }));
 
 test("console.log() prints each object on one line", () =>
     TestGrid.withClient({nodes: 2}, async (grid) => {

@@ -142,11 +142,8 @@ test("while the answer comes", () => Gate.with({}, async (grid, gate) => {
     }
 }));
 
-interface Resizable extends ArrayBuffer { resize(bytes: number): void }
-const isResizable = "resize" in ArrayBuffer.prototype; // from Node 20 on
-
-test("memory that shrinks, and grows again", {skip: !isResizable}, () => Gate.with({}, async (grid, gate) => {
-    const data = randomBytes(MIB), make = (bytes: number) => new (ArrayBuffer as unknown as new (...args: unknown[]) => Resizable)(bytes, {maxByteLength: MIB});
+test("memory that shrinks, and grows again", () => Gate.with({}, async (grid, gate) => {
+    const data = randomBytes(MIB), make = (bytes: number) => new ArrayBuffer(bytes, {maxByteLength: MIB});
     const source = make(100), write = grid.write(0, new Uint8Array(source));
     source.resize(99);
     assert.deepEqual(await isTakenAway(write), [{address: 0n, length: 100n, outcome: "notDone"}]);

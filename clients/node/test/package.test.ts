@@ -8,7 +8,7 @@ import {after, before, describe, test} from "node:test";
 import {LATE, SOURCE, TestGrid} from "./lib.js";
 import {examples, HERE, NPM, PACKED, PROGRAMS, Project} from "./project.js";
 
-const TOOLS = ["rollup@4.44.0", "@rollup/plugin-node-resolve@16.0.1"];
+const TOOLS = ["rollup@5.2.1", "@rollup/plugin-node-resolve@16.1.0"];
 const ROLLUP = `import resolve from "@rollup/plugin-node-resolve";
 const output = [{format: "esm", file: "rollup.mjs"}, {format: "cjs", file: "rollup.cjs"}];
 export default {input: "module.mjs", plugins: [resolve()], output};
@@ -53,7 +53,7 @@ describe("the package for npm", () => {
             "two.cts": `import {Grid} from "mcomp";\nimport mcomp = require("mcomp");\nexport const open: Promise<Grid> = mcomp.Grid.open();\n`,
         });
         const common = ["--noEmit", "--strict", "--target", "ES2022", "--lib", "ES2022",
-            "--typeRoots", join(HERE, "node_modules", "@types"), "--types", "node"];
+            "--typeRoots", join(HERE, "node_modules", "@types")];
         const tsc = join(HERE, "node_modules", ".bin", "tsc");
         user.run(tsc, ...common, "--skipDefaultLibCheck", "--module", "node16", "--moduleResolution", "node16", "one.mts", "two.cts");
         const files = user.run(tsc, "--listFilesOnly", "--noLib", "--module", "es2022", "--moduleResolution", "bundler", "one.mts");

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tests Windows path handling, by simulating that platform.
+// Tests other platforms and runtimes, by simulating them.
 import assert from "node:assert/strict";
+import {spawnSync} from "node:child_process";
 import {tmpdir} from "node:os";
 import {win32} from "node:path";
 import {test} from "node:test";
@@ -26,6 +27,16 @@ test("the temporary directory for snapshots suits the platform", () => {
         Object.defineProperty(process, "platform", {value: system});
         if (given !== undefined) process.env["TMPDIR"] = given;
     }
+});
+
+test("an outdated Node.js is refused, but not Bun's imitation of one", () => {
+    const load = (versions: object) => {
+        const program = `Object.defineProperty(process, "versions", {value: ${JSON.stringify(versions)}});
+            require("../src/index.js");`;
+        return spawnSync(process.execPath, ["--eval", program], {cwd: __dirname, encoding: "utf8"});
+    };
+    assert.match(load({node: "24.3.0"}).stderr, /mcomp needs Node\.js 26 or later, but this is 24\.3\.0/);
+    assert.equal(load({node: "24.3.0", bun: "1.3.0"}).status, 0);
 });
 
 test("the lease thread follows a main thread whose clock is ahead, as on Bun and Deno", () => {

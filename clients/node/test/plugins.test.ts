@@ -24,15 +24,15 @@ const pinned = (version: string) => (process.env["MCOMP_TEST_NEWEST"] ? "latest"
 const FRAMEWORKS = [
     "keyv@5.6.0",
     "keyv4@npm:keyv@4.5.4",
-    `keyv6@npm:keyv@${pinned("6.2.0")}`,
-    `express@${pinned("5.1.0")}`,
-    `express-session@${pinned("1.18.2")}`,
-    "@types/express-session@1.18.2",
-    "@types/node@18.19.130",
+    `keyv6@npm:keyv@${pinned("6.3.0")}`,
+    `express@${pinned("5.3.0")}`,
+    `express-session@${pinned("1.19.0")}`,
+    "@types/express-session@1.19.0",
+    "@types/node@26.6.13",
 ];
 // The suite declares vitest and sqlite3 as dependencies, which it does not load. So it is unpacked next to those that
 // it does load.
-const SUITE = "@keyv/test-suite@2.1.1",
+const SUITE = "@keyv/test-suite@2.1.2",
     SUITE_NEEDS = ["timekeeper@2.3.1", "json-bigint@1.0.0", "bignumber.js@9.3.1"];
 const SUITE_TTL_MS = 1000; // some of its tests expect an entry with this time to live to be still there
 

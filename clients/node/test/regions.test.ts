@@ -328,7 +328,6 @@ describe("regions", () => {
                 for (
                     let ended = false;
                     !ended; // the watch may first report the zeroing
-
                 )
                     ended = await watch.next().then(
                         () => false,

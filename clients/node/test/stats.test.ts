@@ -110,16 +110,11 @@ async function testTracing(grid: Grid): Promise<void> {
         },
     };
     const end = openTelemetry({tracer, meter}),
-        none = () => {},
         subscriber = {
-            start: none,
-            end: none,
-            asyncStart: none,
-            error: none,
             asyncEnd: ({operation, ranges, node, error}: CallInfo) =>
                 events.push([operation, ranges.map(({address, length}) => [address, length]), node, error]),
         };
-    tracingChannel<unknown, CallInfo>("mcomp:call").subscribe(subscriber);
+    tracingChannel<CallInfo>("mcomp:call").subscribe(subscriber);
     await grid.write(MIB - 1, Buffer.from("ab"));
     await grid.read(MIB, 2);
     await grid.fetchAdd(8, 1);
@@ -127,7 +122,7 @@ async function testTracing(grid: Grid): Promise<void> {
     await grid.transaction().add(8, 1).commit();
     await grid.nodeStatus(1);
     const cancelled = await failure(grid.read(0, 1, {signal: AbortSignal.abort()}));
-    tracingChannel<unknown, CallInfo>("mcomp:call").unsubscribe(subscriber);
+    tracingChannel<CallInfo>("mcomp:call").unsubscribe(subscriber);
     end();
     await grid.read(0, 1);
     const at = BigInt(MIB);
@@ -299,7 +294,7 @@ describe("a received page", () => {
         const pages = [{$typeName: "mcomp.v1.WatchedPage" as const, index: 0, version, data}];
         assert.ok(part.take({$typeName: "mcomp.v1.WatchResult", pages, segmentId}));
         const events: Change[] = [];
-        for (let change; (change = part.next()); ) events.push(change);
+        for (let change; (change = part.next());) events.push(change);
         return events.map((item) =>
             item.kind === "bytes" ? [Number(item.address) - PAGE, Number(item.length), item.writes] : [item.kind],
         );

@@ -11,12 +11,12 @@ import {type AddressInfo, connect, createServer, Socket} from "node:net";
 import {join} from "node:path";
 import {describe, test, type TestContext} from "node:test";
 import {TLSSocket} from "node:tls";
-import {mayUseUnixSocket, supportsAbstractNames} from "../src/conn/unix_socket.js";
+import {mayUseUnixSocket} from "../src/conn/unix_socket.js";
 import {type HelloResultSchema, RequestSchema, ResponseSchema, Status} from "../src/gen/mcomp_pb.js";
 import {Grid} from "../src/index.js";
 import {disableProbe, PATIENCE, TestGrid} from "./lib.js";
 
-const skip = process.platform !== "linux" || !supportsAbstractNames() || process.env["MCOMP_TEST_TLS"] === "1";
+const skip = process.platform !== "linux" || process.env["MCOMP_TEST_TLS"] === "1";
 
 function usesUnix(grid: Grid): boolean {
     return grid["context"].conn(0)["socket"]!.remotePort === undefined;
@@ -48,8 +48,6 @@ async function openAt(t: TestContext, grid: Grid, servers: TestGrid, port: numbe
 }
 
 interface FakeOptions {
-    /** The number of the Unix socket is odd, like that of an earlier release. */
-    isOdd?: boolean;
     /** What the Unix socket does with a connection. Default: serve it. "absent": nothing listens there. */
     unix?: "absent" | "close" | "refuse";
     /** The first TCP connection is closed together with its Hello response, as if the node had exited. Later ones offer
@@ -61,10 +59,10 @@ interface FakeOptions {
 async function startFake(
     t: TestContext,
     real: Grid,
-    {isOdd, unix, exits}: FakeOptions,
+    {unix, exits}: FakeOptions,
 ): Promise<{port: number; log: string[]}> {
     await real.write(0, Buffer.alloc(1));
-    const unixSocket = (randomBytes(8).readBigUInt64LE() | 3n) ^ (isOdd ? 0n : 1n),
+    const unixSocket = randomBytes(8).readBigUInt64LE() | 1n,
         log: string[] = [];
     const serve = async (socket: Socket, kind: string) => {
         for await (const {id, op} of sizeDelimitedDecodeStream(RequestSchema, socket)) {
@@ -92,7 +90,7 @@ async function startFake(
             if (exits && isFirst) socket.destroy();
         }
     };
-    const path = `\0mcomp.${unixSocket.toString(16).padStart(16, "0")}`.padEnd(108, "\0");
+    const path = `\0mcomp.${unixSocket.toString(16).padStart(16, "0")}`;
     if (unix !== "absent")
         await listen(
             t,
@@ -101,15 +99,6 @@ async function startFake(
         );
     return {port: await listen(t, (socket) => serve(socket, "tcp").catch(() => {})), log};
 }
-
-test("only runtimes that handle abstract names use them", () => {
-    const versions = ["18.20.4", "20.7.0", "20.8.0", "20.20.2", "22.0.0"];
-    assert.deepEqual(
-        versions.map((node) => supportsAbstractNames({node})),
-        [false, false, true, true, true],
-    );
-    assert.equal(supportsAbstractNames({node: "22.6.0", bun: "1.2.0"}), false);
-});
 
 describe("a node on this machine", {skip, timeout: PATIENCE}, () => {
     const withGrid = TestGrid.shared({});
@@ -155,7 +144,6 @@ describe("a node on this machine", {skip, timeout: PATIENCE}, () => {
 
     const cases: [string, FakeOptions, string[]][] = [
         ["gets its key back on the Unix socket", {}, ["tcp hello", "unix hello 7", "unix write"]],
-        ["stays on TCP if it does not own the padded name", {isOdd: true}, ["tcp hello", "tcp write"]],
         ["stays on TCP if its socket does not exist", {unix: "absent"}, ["tcp hello", "tcp write"]],
         ["is reached over TCP again if its socket closes", {unix: "close"}, ["tcp hello", "tcp hello", "tcp write"]],
         [

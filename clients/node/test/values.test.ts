@@ -62,6 +62,20 @@ describe("values", () => {
         for (const text of ["{NaN: 1}", "[1NaN]", "-NaN"]) assert.throws(() => parseValue(text), SyntaxError);
     });
 
+    test("keep large integers exact wherever JSON allows them", () => {
+        for (const number of [2n ** 53n, -(2n ** 53n), 10n ** 16n, 10n ** 400n]) {
+            for (const text of ["N", " N", "[N]", "[0,N]", '{"a":N}', '{"a":1,"a":\nN}', "[NaN,\tN]"]) {
+                const parsed = parseValue(text.replace(/\bN\b/, String(number)));
+                assert.equal(typeof parsed === "object" ? Object.values(parsed!).at(-1) : parsed, number, text);
+            }
+        }
+        assert.deepEqual(parseValue("[9007199254740991, 9007199254740992.0, 10000000000000000e0]"), [
+            2 ** 53 - 1,
+            2 ** 53,
+            1e16,
+        ]);
+    });
+
     test("store a Date as its ISO string", () => {
         const text = "1970-01-01T00:00:01.500Z";
         for (const date of [new Date(1500), runInNewContext("new Date(1500)")])

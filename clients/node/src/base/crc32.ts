@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// CRC-32, as used by zip and PNG. Node 18 has no crc32() in node:zlib.
+// CRC-32, as used by zip and PNG. For short keys, calling crc32() of node:zlib costs more than this loop.
 
 const TABLE = new Int32Array(256);
 for (let i = 0; i < 256; i++) {

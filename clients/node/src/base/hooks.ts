@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Instrumentation: publishes a grid's activity to node:diagnostics_channel, to event listeners, and to the debug log
 // (NODE_DEBUG=mcomp).
-// namespace import, because Node before 18.19 has no tracingChannel
-import * as diagnostics from "node:diagnostics_channel";
+import {channel, tracingChannel} from "node:diagnostics_channel";
 import {debuglog} from "node:util";
 import {type Endpoint, formatEndpoint, type GridConfig} from "./config.js";
 import {McompError, type Why} from "./errors.js";
@@ -36,10 +35,9 @@ export interface ConnectionInfo {
     readonly error: McompError | undefined;
 }
 
-const calls = (diagnostics as Partial<typeof diagnostics>).tracingChannel?.<unknown, CallInfo>("mcomp:call");
-const traceChannels = calls ? [calls.start, calls.end, calls.asyncStart, calls.asyncEnd, calls.error] : [];
-const connected = diagnostics.channel("mcomp:connected"),
-    disconnected = diagnostics.channel("mcomp:disconnected");
+const calls = tracingChannel<CallInfo>("mcomp:call");
+const connected = channel("mcomp:connected"),
+    disconnected = channel("mcomp:disconnected");
 const log = debuglog("mcomp");
 
 const names = new Map<string, string>();
@@ -53,12 +51,12 @@ export function operationName(field: string): string {
 
 /** Returns true if the tracing channel has subscribers. */
 export function isTraced(): boolean {
-    return traceChannels.some((channel) => channel.hasSubscribers);
+    return calls.hasSubscribers;
 }
 
 /** Runs a call and publishes its start and end on the tracing channel. */
 export function trace<Result>(info: CallInfo, run: () => Promise<Result>): Promise<Result> {
-    return calls!.tracePromise(run, info);
+    return calls.tracePromise(run, info);
 }
 
 /** Publishes a "connected" event, or a "disconnected" event if `reason` is set. `emit` notifies the grid's
@@ -70,11 +68,10 @@ export function publishConnectionEvent(
     reason: Why | undefined,
     emit: (event: string, info: ConnectionInfo) => void,
 ): void {
-    const channel = reason ? disconnected : connected,
-        error = reason && new McompError({...reason, node});
+    const error = reason && new McompError({...reason, node});
     const info = withJSON({grid, node, address, error});
     log("grid %s: node %d (%s): %s", grid, node, formatEndpoint(address), reason?.text ?? "connected");
-    channel.publish(info);
+    (reason ? disconnected : connected).publish(info);
     // deferred, so that a listener's exception cannot unwind our stack
     process.nextTick(emit, reason ? "disconnected" : "connected", info);
 }
@@ -127,7 +124,7 @@ function attributesOf({grid, operation, address, error}: CallInfo): Attributes {
  *  openTelemetry({tracer: trace.getTracer("mcomp"), meter: metrics.getMeter("mcomp")});
  *  ```
  *
- *  Returns a function that stops recording. Requires Node 18.19 or later, and does nothing in earlier versions. */
+ *  Returns a function that stops recording. */
 export function openTelemetry({tracer, meter}: Telemetry): () => void {
     const durations = meter?.createHistogram("db.client.operation.duration", {
         unit: "s",
@@ -154,10 +151,7 @@ export function openTelemetry({tracer, meter}: Telemetry): () => void {
             span?.end();
             durations?.record((performance.now() - at) / 1000, attributes);
         },
-        end: () => {},
-        asyncStart: () => {},
-        error: () => {},
     };
-    calls?.subscribe(subscriber);
-    return () => calls?.unsubscribe(subscriber);
+    calls.subscribe(subscriber);
+    return () => calls.unsubscribe(subscriber);
 }

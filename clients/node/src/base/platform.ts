@@ -5,7 +5,7 @@ import * as local from "node:path";
 
 /** Returns a file's directory with a trailing separator, or "" for a bare file name. `paths` selects the platform's
  *  path rules. */
-export function directoryOf(file: string, paths: Pick<local.PlatformPath, "basename"> = local): string {
+export function directoryOf(file: string, paths: Pick<typeof local, "basename"> = local): string {
     return file.slice(0, file.length - paths.basename(file).length);
 }
 

@@ -121,7 +121,7 @@ export class Connection implements FrameSink, MonitoredConnection {
 
     /** What was sent before waits again, in front of all others; as does what has to be said first. */
     again(pieces: readonly Piece[]): void {
-        for (const piece of [...pieces].reverse()) {
+        for (const piece of pieces.toReversed()) {
             piece.conn = this;
             this.waiting.add(piece, true);
         }

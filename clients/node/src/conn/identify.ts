@@ -28,7 +28,7 @@ function receiveStatus(socket: Socket): Promise<StatusResult> {
             breakOff: () => socket.destroy(),
         });
         socket.on("error", reject).on("close", reject);
-        socket.on("data", (bytes) => {
+        socket.on("data", (bytes: Buffer) => {
             try {
                 reader.feed(bytes);
             } catch {

@@ -5,13 +5,14 @@
 // over than the socket takes soon, so that what it has not taken is known not to have been sent.
 import {writeSync} from "node:fs";
 import type {Socket} from "node:net";
+import {IS_NODE} from "../base/runtime.js";
 import type {Content} from "../wire/text.js";
 
 const BUFFER_BYTES = 128 * 1024;
 const BUFFERS = 4; // that the socket has at once
 const FREE = 33;   // that are kept to be used again: a frame of the usual max_message
 const NOTHING = Buffer.alloc(0);
-const HAS_DESCRIPTORS = process.platform === "linux" && !process.versions["bun"] && !process.versions["deno"];
+const HAS_DESCRIPTORS = process.platform === "linux" && IS_NODE;
 
 /** Writes the first `bytes` bytes without the stream machinery, which costs more than the rest of a call. Nothing may be queued. Returns how many were
  *  accepted; the caller passes the rest to write(), which also reports any error. */

@@ -29,8 +29,7 @@ export async function shareWork<Result>(
     const options = withDeadline(given, defaultMs),
         {signal, timeoutMs = defaultMs} = options,
         deadline = options[DEADLINE]!;
-    const all = workOf.get(context) ?? new Map<string, SharedWork>();
-    workOf.set(context, all);
+    const all = workOf.getOrInsertComputed(context, () => new Map());
     for (let other, hasWaited = false; (other = all.get(key)); hasWaited = true) {
         const isLater = deadline.at >= other.deadline.at,
             areDefault = deadline.isDefault && other.deadline.isDefault;

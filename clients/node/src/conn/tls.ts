@@ -108,8 +108,7 @@ export class Identity {
     private readonly revoked: readonly string[];
     private stamps = "";
     private loaded:
-        | {readonly context: SecureContext; readonly certificate: X509Certificate; readonly options: object}
-        | undefined;
+        {readonly context: SecureContext; readonly certificate: X509Certificate; readonly options: object} | undefined;
 
     /** Returns the identity to use, or undefined if the grid is not secured. Errors: McompError UNAUTHENTICATED. */
     static of(config: GridConfig, given: Certificates, files: CertificateFiles): Identity | undefined {

@@ -87,7 +87,7 @@ export class Window {
 
     private admitWaiters(): void {
         this.isAdmitting = true;
-        for (let waiter; this.free > 0 && (waiter = this.queue.first); ) {
+        for (let waiter; this.free > 0 && (waiter = this.queue.first);) {
             this.queue.remove(waiter);
             this.admit(waiter);
         }

@@ -639,8 +639,7 @@ export class Locks {
             );
         if (leaseMs !== undefined && !(leaseMs >= LEASE_MIN_MS && leaseMs <= LEASE_MAX_MS && Number.isInteger(leaseMs)))
             throw fail(`a lease of ${leaseMs} ms: it can have ${LEASE_MIN_MS} to ${LEASE_MAX_MS}`);
-        const nodeLocks = this.byNode.get(node) ?? new NodeLocks(this.context, this.owner, node);
-        this.byNode.set(node, nodeLocks);
+        const nodeLocks = this.byNode.getOrInsertComputed(node, () => new NodeLocks(this.context, this.owner, node));
         const {context} = this,
             lock = new Lock(nodeLocks, ++this.lastTicket, address, place, shared, name);
         try {

@@ -342,14 +342,13 @@ export class Watch implements AsyncIterableIterator<Change>, Abortable {
     /** Returns the next change. A pending call keeps the process alive. Errors: McompError, after which the watch is
      *  closed. */
     async next(): Promise<IteratorResult<Change, undefined>> {
-        const found = new Promise<IteratorResult<Change, undefined>>((resolve, reject) =>
-            this.waiters.push({resolve, reject}),
-        );
+        const waiter = Promise.withResolvers<IteratorResult<Change, undefined>>();
+        this.waiters.push(waiter);
         hold();
         try {
             if (this.state === "new") this.start();
             this.deliver();
-            return await found;
+            return await waiter.promise;
         } catch (reason) {
             throw new McompError(reason as Why); // created here, so that the stack trace includes the caller
         } finally {
@@ -372,7 +371,7 @@ export class Watch implements AsyncIterableIterator<Change>, Abortable {
         const {context, copy, signal} = this;
         this.state = "open";
         for (const {node, address, length, offset} of splitRange(context, this.address, copy.length)) {
-            for (let at = 0; at < length; ) {
+            for (let at = 0; at < length;) {
                 const from = address + BigInt(at),
                     partLength = Math.min(length - at, PART_PAGES * PAGE - Number(from % BigInt(PAGE)));
                 const pages = countPages(from, partLength);

@@ -89,7 +89,7 @@ export class Breaker {
             this.isOpen = true;
             const options = {timeoutMs: Math.max(this.timeoutMs, PROBE_TIMEOUT_MS)};
             await dictionary.getMany(this.failedKeys ?? [], options);
-            for (const keys = [...this.outdated]; keys.length > 0; ) {
+            for (const keys = [...this.outdated]; keys.length > 0;) {
                 const batch = keys.splice(-DELETE_KEYS);
                 await dictionary.deleteMany(batch, options);
                 batch.forEach((key) => this.outdated.delete(key));

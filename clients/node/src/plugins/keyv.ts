@@ -105,8 +105,7 @@ export class KeyvMcomp extends EventEmitter {
     async get<Value>(key: string): Promise<Value | undefined> {
         const stored = this.toKey(key);
         return (await this.run([stored], undefined, (cache, options) => cache.get(stored, options))) as
-            | Value
-            | undefined;
+            Value | undefined;
     }
 
     async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
@@ -139,7 +138,7 @@ export class KeyvMcomp extends EventEmitter {
         // the last entry of a key wins
         for (const [key, {value, ttl}] of new Map(entries.map((entry, i) => [stored[i]!, entry]))) {
             const expireMs = toExpireMs(ttl);
-            byExpiry.set(expireMs, (byExpiry.get(expireMs) ?? new Map<string, unknown>()).set(key, value));
+            byExpiry.getOrInsertComputed(expireMs, () => new Map()).set(key, value);
         }
         const isStored = await this.write(stored, async (cache, options) => {
             await Promise.all([...byExpiry].map(([expireMs, batch]) => cache.setMany(batch, {...options, expireMs})));

@@ -154,7 +154,7 @@ export class Region {
         const {timeoutMs = this.defaultMs, signal} = options;
         const transaction = this.transaction().compare(offset, expected),
             deadline = now() + checkTimeout(timeoutMs);
-        for (let waitMs = Infinity; waitMs > WAIT_MAX_MS; ) {
+        for (let waitMs = Infinity; waitMs > WAIT_MAX_MS;) {
             const remainingMs = Math.max(1, deadline - now());
             waitMs = remainingMs - (remainingMs < Infinity ? Math.min(remainingMs / 2, WAIT_MARGIN_MS) : 0);
             try {
@@ -188,7 +188,7 @@ export class Region {
     ): Promise<void> {
         const timed = startCall(options, this.defaultMs);
         let retries: Retries | undefined;
-        for (let parts = [{address, length: data.length, data}], part; (part = parts.pop()); ) {
+        for (let parts = [{address, length: data.length, data}], part; (part = parts.pop());) {
             const {address: at, data} = part;
             if (!this.isUsable(part)) await this.checkRanges([part], timed);
             try {
@@ -235,7 +235,7 @@ export class Region {
         const {attempts, waitMs} = options,
             timed = startCall(options, this.defaultMs + (waitMs ?? 0)),
             {timeoutMs, signal, [DEADLINE]: deadline} = timed;
-        for (let retries: Retries | undefined; ; ) {
+        for (let retries: Retries | undefined; ;) {
             if (!ranges.every((range) => this.isUsable(range))) await this.checkRanges(ranges, timed);
             // copy the epochs, because another call may update them before the response arrives
             const sent = this.epochsOf(ranges);

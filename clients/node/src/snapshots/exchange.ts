@@ -221,7 +221,7 @@ export class SnapdConnection implements FrameSink {
             if (rejection) this.failConnection(rejection);
             else this.flush();
         });
-        socket.on("data", (bytes) => this.reader.feed(bytes));
+        socket.on("data", (bytes: Buffer) => this.reader.feed(bytes));
         socket.on("end", () =>
             this.failConnection({status: "UNAVAILABLE", text: "the process closed the connection"}, socket),
         );

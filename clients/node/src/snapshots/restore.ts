@@ -75,7 +75,7 @@ async function relocateDirectory(
     const {segmentSize, nodes} = config;
     if (hasSameShape(file, config)) return {patches: []};
     const header = await file.read(file.size - DIRECTORY_PAGE, HEADER_BYTES);
-    let length = 0;
+    let length: number;
     try {
         length = Directory.fromHeader(file.size, file.segmentSize, header).used * ENTRY_BYTES;
     } catch (error) {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Snapshot files, from their description: docs/reference/snapshot-format.md.
 import {fromBinary} from "@bufbuild/protobuf";
-import {Decompress} from "fzstd";
 import {type FileHandle, open} from "node:fs/promises";
+import {zstdDecompressSync} from "node:zlib";
 import {crc32c} from "../base/crc32c.js";
 import {McompError} from "../base/errors.js";
 import {getVarint} from "../wire/frame.js";
@@ -292,17 +292,12 @@ function unpack({compression, data, dataCrc32c, pages}: Chunk): Uint8Array | str
         return `compression ${compression} is not known`;
     if (crc32c(data) !== dataCrc32c)
         return "the checksum of its compressed data is wrong";
-    const unpacked = new Uint8Array(bytes);
-    let at = 0;
     try {
-        new Decompress((part) => {
-            unpacked.set(part, at); // throws if there is more than there is room for
-            at += part.length;
-        }).push(data, true);
+        const unpacked = zstdDecompressSync(data, {maxOutputLength: bytes});
+        return unpacked.length === bytes ? unpacked : `its data unpacks to ${unpacked.length} bytes in place of ${bytes}`;
     } catch (error) {
         return `its data cannot be unpacked: ${(error as Error).message}`;
     }
-    return at === bytes ? unpacked : `its data unpacks to ${at} bytes in place of ${bytes}`;
 }
 
 /** Bytes of a window from `skip` on to target, which is zero. */

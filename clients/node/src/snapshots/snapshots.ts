@@ -173,7 +173,7 @@ export class Snapshots {
     private async sendTakeSnapshot(main: SnapdConnection, monitor: SnapdConnection, op: Op): Promise<Response> {
         const taking = main.send(op, {timeoutMs: Infinity});
         taking.catch(() => {}); // the error is rethrown below, or no longer matters
-        for (let isDone = false; !isDone; ) {
+        for (let isDone = false; !isDone;) {
             let timer: NodeJS.Timeout | undefined;
             const tick = new Promise<boolean>((resolve) => (timer = setTimeout(() => resolve(false), LEADER_POLL_MS)));
             isDone = await Promise.race([taking.then(() => true), tick]).finally(() => clearTimeout(timer));
@@ -339,7 +339,7 @@ export class Snapshots {
     private async fetchFile(name: string, path: string): Promise<void> {
         const {nodes, header} = await this.findHolders(name);
         await this.write(path, header, async (writer) => {
-            for (let address: bigint | undefined = 0n; address !== undefined; )
+            for (let address: bigint | undefined = 0n; address !== undefined;)
                 address = await this.withConnections([nodes[0]!], (conn) =>
                     this.pull(conn, name, address!, writer, nodes),
                 );
@@ -390,7 +390,6 @@ export class Snapshots {
         for (
             let address: bigint | undefined = BigInt(node) * BigInt(this.context.config.segmentSize);
             address !== undefined;
-
         ) {
             if ((await this.rebuildPast(conn, name)).cutUtcNs !== cutNs)
                 throw new McompError({
@@ -413,7 +412,7 @@ export class Snapshots {
         nodes: number[],
         cutNs?: bigint,
     ): Promise<bigint | undefined> {
-        for (let address = from; ; ) {
+        for (let address = from; ;) {
             let part: PullResult;
             try {
                 part = await conn.request({case: "pullFile", value: {name, address}}, "pull");

@@ -77,7 +77,7 @@ export class SnapshotWriter {
     }
 
     private async write(at: number, data: Uint8Array): Promise<void> {
-        for (let done = 0; done < data.length; )
+        for (let done = 0; done < data.length;)
             done += (await this.handle.write(data, done, data.length - done, at + done)).bytesWritten;
     }
 
@@ -91,8 +91,7 @@ export class SnapshotWriter {
     async add(chunks: readonly Chunk[]): Promise<void> {
         for (const chunk of chunks) {
             const node = Number(chunk.address / this.header.segmentSize),
-                block = this.openBlocks.get(node) ?? {node, address: [], offset: [], crc32c: []};
-            this.openBlocks.set(node, block);
+                block = this.openBlocks.getOrInsert(node, {node, address: [], offset: [], crc32c: []});
             block.address.push(chunk.address);
             block.offset.push(BigInt(this.at));
             block.crc32c.push(chunk.crc32c);

@@ -132,9 +132,8 @@ export abstract class BackingRegions {
     }
 
     private shareLayout(): void {
-        const {context} = this.access,
-            shared = layouts.get(context) ?? new Map<string, readonly PartLocation[]>();
-        layouts.set(context, shared.set(this.layoutKey, this.locations));
+        const shared = layouts.getOrInsertComputed(this.access.context, () => new Map());
+        shared.set(this.layoutKey, this.locations);
         if (shared.size > LAYOUTS_MAX) shared.delete(shared.keys().next().value as string);
     }
 

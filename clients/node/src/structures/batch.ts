@@ -152,7 +152,7 @@ export class Batch {
         let pending: number[] = [];
         for (let index = 0; index < this.items.count; index++) pending.push(index);
         const {context, defaultMs} = this.store.access;
-        for (let retries: Retries | undefined; pending.length > 0; ) {
+        for (let retries: Retries | undefined; pending.length > 0;) {
             const before = pending.length;
             const locations = await this.store.locateAll(options, this.kind === "dictGetMany").catch(ignoreMissing);
             if (!locations) return;
@@ -188,7 +188,7 @@ export class Batch {
         indexes: readonly number[],
         options: CallOptions,
     ): Promise<number[]> {
-        for (let at = 0; at < indexes.length; ) {
+        for (let at = 0; at < indexes.length;) {
             let progress: Progress;
             try {
                 progress = await this.sendFirst(

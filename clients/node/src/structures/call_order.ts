@@ -53,7 +53,7 @@ class Claim {
         if (previous) previous.next = next;
         if (next) next.previous = previous;
         this.previous = this.next = undefined;
-        for (let claim = next; claim?.tryGrant(); ) claim = claim.next;
+        for (let claim = next; claim?.tryGrant();) claim = claim.next;
     }
 }
 

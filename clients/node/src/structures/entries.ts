@@ -132,7 +132,7 @@ export class DictionaryStore extends Structure {
         prefix: Buffer,
         options: CallOptions,
     ): AsyncGenerator<DictScanResult["entries"], void, undefined> {
-        for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop()); ) {
+        for (let pending = [{...equalRange(0, 1), from: 0n}], range; (range = pending.pop());) {
             const {first, last, from} = range;
             let scanned: HashRange = range;
             const page = await this.query<DictScanResult>(

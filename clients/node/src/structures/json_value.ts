@@ -7,10 +7,10 @@ import {fail} from "../base/errors.js";
 
 const DEPTH_MAX = 512; // maximum nesting of arrays and objects in strict mode, in all clients
 const LENGTH_MAX = 16 << 20; // the maximum value length, so serialization can stop there
-const SURROGATE = /\p{Surrogate}/u; // with the u flag, this matches only unpaired surrogates
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*|NaN|-?Infinity/g;
+const STRING_OR_NON_FINITE = /"[^"\\]*(?:\\.[^"\\]*)*"|NaN|-?Infinity/g;
+// A token that starts with 17 digits, or with 16 of which the first is 9, may be an integer beyond 2^53.
+const LARGE_NUMBER = /(?:^|[\s,:[])-?(?:9|\d\d)\d{15}/;
 const NEEDS_ESCAPE = /["\\\p{Cc}\p{Surrogate}]/u;
-const {isRawJSON} = JSON as {isRawJSON?: (value: unknown) => boolean}; // Node 21 and later
 
 const HINTS: Readonly<Record<string, string>> = {
     Map: "convert it with Object.fromEntries()",
@@ -23,7 +23,7 @@ const HINTS: Readonly<Record<string, string>> = {
 
 /** Returns the text. Errors: INVALID_ARGUMENT if it has an unpaired surrogate, which UTF-8 cannot represent. */
 export function checkWellFormed(text: string, what: string): string {
-    if (SURROGATE.test(text))
+    if (!text.isWellFormed())
         throw fail(
             "INVALID_ARGUMENT",
             `${what} has an unpaired surrogate, as if it was cut within a character: repair it with toWellFormed()`,
@@ -82,7 +82,7 @@ function formatObject(value: object, depth: number, strict: boolean): string {
     }
     const keys = Object.keys(value),
         prototype = Object.getPrototypeOf(value) as object | null;
-    if (!prototype && isRawJSON?.(value)) return JSON.stringify(value);
+    if (!prototype && JSON.isRawJSON(value)) return JSON.stringify(value);
     if (typeName(value) !== "Object") {
         if (strict) throw new TypeError(describeUnsupported(value));
         if (types.isBoxedPrimitive(value)) return JSON.stringify(value);
@@ -132,30 +132,26 @@ export function stringifyValue(value: unknown, strict: boolean): string {
     return text;
 }
 
-/** Returns the value of a token that JSON.parse() would round or refuse, or else undefined. */
-function parseSpecialNumber(token: string): bigint | number | undefined {
-    if (/^(NaN|-?Infinity)$/.test(token)) return Number(token);
-    return /^-?[1-9]\d{15,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? BigInt(token) : undefined;
+/** A reviver that replaces an integer that JSON.parse() may have rounded with the exact bigint. */
+function reviveInteger(_key: string, value: unknown, {source = ""}: {source?: string}): unknown {
+    return typeof value === "number" && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value;
 }
 
 /** Parses JSON, returning integers beyond 2^53 as bigints. Accepts NaN and Infinity, which Python writes. Errors:
  *  SyntaxError; RangeError if it is nested too deeply. */
 export function parseValue(text: string): unknown {
-    let parsed: unknown;
     try {
-        parsed = JSON.parse(text);
-        if (!/\d{16}/.test(text)) return parsed;
+        // A reviver makes parsing several times slower. The first test is faster than the second.
+        return /\d{16}/.test(text) && LARGE_NUMBER.test(text) ? JSON.parse(text, reviveInteger) : JSON.parse(text);
     } catch {
         JSON.parse(text.replace(/NaN|Infinity/g, "0 ")); // throws unless these words were the only problem
     }
-    // Before Node 21, a reviver cannot see a number's digits. So pass them as strings with a prefix that no real string
-    // has.
+    // Pass these words as strings with a prefix that no real string has.
     const prefix = randomUUID();
-    const marked = text.replace(STRING_OR_NUMBER, (token) =>
-        parseSpecialNumber(token) === undefined ? token : `"${prefix}${token}"`,
-    );
-    if (marked.length === text.length) return parsed;
-    return JSON.parse(marked, (_key, value: unknown) =>
-        typeof value === "string" && value.startsWith(prefix) ? parseSpecialNumber(value.slice(prefix.length)) : value,
+    const marked = text.replace(STRING_OR_NON_FINITE, (token) => (token[0] === '"' ? token : `"${prefix}${token}"`));
+    return JSON.parse(marked, (key, value: unknown, context) =>
+        typeof value === "string" && value.startsWith(prefix)
+            ? Number(value.slice(prefix.length))
+            : reviveInteger(key, value, context),
     );
 }

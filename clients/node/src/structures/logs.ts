@@ -212,7 +212,7 @@ export class Log<Value = unknown> {
         let expected = after > 0 ? after + 1 : Infinity; // from 0, any entry may be the first
         let last = store.position.number === after ? store.position : {number: after, timeMs: 0n};
         let needsTime = after > 0 && last.timeMs === 0n; // only a non-blocking read returns the timestamp
-        for (let deadline = now() + Number(waitMs); !signal?.aborted; ) {
+        for (let deadline = now() + Number(waitMs); !signal?.aborted;) {
             let batch: LogReadResult | undefined, window: Window | undefined;
             try {
                 const leftMs = needsTime ? 0 : deadline - now();

@@ -19,7 +19,7 @@ export function equalRange(part: number, parts: number): HashRange {
 /** Returns the part that has a hash. `parts` must be sorted, and cover all hashes. */
 export function findPart<Part extends HashRange>(parts: readonly Part[], hash: number): Part | undefined {
     let low = 0;
-    for (let high = parts.length - 1; low < high; ) {
+    for (let high = parts.length - 1; low < high;) {
         const middle = (low + high) >> 1;
         if (parts[middle]!.last < hash) low = middle + 1;
         else high = middle;

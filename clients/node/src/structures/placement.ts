@@ -100,7 +100,7 @@ export async function growRegion(
     once = false,
 ): Promise<Region> {
     const retries = new Retries(access.context, options, access.defaultMs);
-    for (const regions = access.regions(options); ; ) {
+    for (const regions = access.regions(options); ;) {
         try {
             return await regions.grow(name, length);
         } catch (error) {

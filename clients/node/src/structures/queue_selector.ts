@@ -148,7 +148,7 @@ export class QueueSelector<Value> {
         source.isWatched = true;
         try {
             if (lacksSpace(source, cause)) await this.pauseForSpace(source);
-            for (let isReady = false; !isReady; ) {
+            for (let isReady = false; !isReady;) {
                 try {
                     isReady = (await source.waitForJob(source.isDown ? 0 : REQUEST_WAIT_MS, options)) || source.isDown;
                     source.isDown = false;

@@ -101,13 +101,11 @@ class StepPlan extends Plan {
 
     override message(share: Share): ReturnType<Plan["message"]> {
         const items = super.message(share);
-        items.steps = (share as StepPlanShare).steps.map(
-            (number): Step => ({
-                $typeName: "mcomp.v1.Step",
-                part: this.locations[number]!.part,
-                step: this.steps[number]!.step,
-            }),
-        );
+        items.steps = (share as StepPlanShare).steps.map((number): Step => ({
+            $typeName: "mcomp.v1.Step",
+            part: this.locations[number]!.part,
+            step: this.steps[number]!.step,
+        }));
         return items;
     }
 

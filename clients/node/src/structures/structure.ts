@@ -204,7 +204,7 @@ export abstract class Structure extends BackingRegions {
                     ? own
                     : await this.awaitPlace(own, keyOrHash, (options = withDeadline(options, defaultMs, startedAt)));
             }
-            for (let retries: Retries | undefined; ; ) {
+            for (let retries: Retries | undefined; ;) {
                 let location = this.cachedLocation(keyOrHash);
                 if (!location) {
                     options = withDeadline(options, defaultMs, startedAt);
@@ -346,7 +346,7 @@ export abstract class Structure extends BackingRegions {
                 this.access.checkOpen();
             }
             // Most calls need one request, so the options get their deadline only when there are more.
-            for (let retries: Retries | undefined; ; ) {
+            for (let retries: Retries | undefined; ;) {
                 let location = this.cachedLocation(key);
                 if (!location) {
                     options = withDeadline(options, defaultMs);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Converts dictionary, job and log values to and from the typed form that clients in all languages share.
 import {create} from "@bufbuild/protobuf";
+import {isUtf8} from "node:buffer";
 import {fail} from "../base/errors.js";
 import {type Value as Stored, ValueSchema} from "../gen/mcomp_pb.js";
 import type {ItemValue, ValueDecoder} from "../wire/batches.js";
@@ -37,9 +38,8 @@ export function isAscii(text: string): boolean {
 
 /** Returns the text, or a copy of the bytes if they are not UTF-8. */
 export function decodeText(bytes: Uint8Array): string | Buffer {
-    const buffer = asBuffer(bytes),
-        text = buffer.toString();
-    return text.includes("\ufffd") && !buffer.equals(Buffer.from(text)) ? copyBytes(bytes) : text;
+    const text = asBuffer(bytes).toString();
+    return text.includes("\ufffd") && !isUtf8(bytes) ? copyBytes(bytes) : text;
 }
 
 /** Parses a result of decodeText(). Returns the bytes if they are not JSON. */

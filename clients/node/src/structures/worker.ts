@@ -61,9 +61,8 @@ export class Worker<Value = unknown> {
     private readonly signal: AbortSignal | undefined;
     private readonly stopping = new AbortController();
     private readonly interrupting = new AbortController();
-    private endGrace!: () => void;
     /** Fulfilled when the grace period is over, or the last loop of the stopped worker has exited. */
-    private readonly graceEnd = new Promise<void>((resolve) => (this.endGrace = resolve));
+    private readonly graceEnd = Promise.withResolvers<void>();
     private graceTimer: NodeJS.Timeout | undefined;
     /** The running jobs, each with its release once it has been interrupted. */
     private readonly running = new Map<Job<Value>, Promise<void> | undefined>();
@@ -85,7 +84,7 @@ export class Worker<Value = unknown> {
         this.graceMs = toDurationMs(graceMs, "graceMs");
         this.releaseMs = releaseMs;
         this.signal = signal;
-        this.interrupting.signal.addEventListener("abort", this.endGrace);
+        this.interrupting.signal.addEventListener("abort", () => this.graceEnd.resolve());
         setMaxListeners(0, this.stopping.signal, this.interrupting.signal); // each loop adds listeners
     }
 
@@ -103,7 +102,7 @@ export class Worker<Value = unknown> {
     watchJobs(context: Context): Promise<unknown>[] {
         if (!this.stores.some((store) => store.context === context)) return [];
         return [...this.running.keys()].map(async (job) => {
-            if (!job.lost.aborted) await Promise.race([once(job.lost, "abort"), this.graceEnd]);
+            if (!job.lost.aborted) await Promise.race([once(job.lost, "abort"), this.graceEnd.promise]);
             await this.running.get(job);
         });
     }
@@ -122,7 +121,7 @@ export class Worker<Value = unknown> {
                     new Promise((resolve, reject) => {
                         const onInterrupt = () => reject(signal.reason);
                         signal.addEventListener("abort", onInterrupt);
-                        void (async () => work(data, job))()
+                        void Promise.try(work, data, job)
                             .then(resolve, reject)
                             .finally(() => signal.removeEventListener("abort", onInterrupt));
                     }),
@@ -190,7 +189,7 @@ export class Worker<Value = unknown> {
     private leaveLoop(): void {
         if (--this.loops > 0) return;
         clearTimeout(this.graceTimer);
-        if (stoppedWorkers.delete(this as Worker)) this.endGrace();
+        if (stoppedWorkers.delete(this as Worker)) this.graceEnd.resolve();
         this.signal?.removeEventListener("abort", this.onAbort);
         removeSignalHandler(this.onSignal);
     }

@@ -62,7 +62,6 @@ class LineLock {
         for (
             let claim;
             (claim = this.waiters.first) && (!this.holders.first || (this.holders.first.isShared && claim.isShared));
-
         ) {
             this.waiters.remove(claim);
             this.holders.add(claim);

@@ -266,7 +266,7 @@ export function decodeValues(result: EncodedEntries, decoder: ValueDecoder): unk
     if (!encoded)
         return result.entries.map(({version, value}) => (version === 0n ? undefined : decoder.message(value)));
     try {
-        for (const reader = new Unpacker(encoded, 0, encoded.length), source = {data: encoded}; reader.next(); ) {
+        for (const reader = new Unpacker(encoded, 0, encoded.length), source = {data: encoded}; reader.next();) {
             if (reader.is(1)) values.push(decodeEntryValue(reader, source, decoder));
         }
         return values;

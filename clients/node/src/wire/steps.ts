@@ -252,7 +252,7 @@ function decodeStepResult(reader: Unpacker): StepResult {
 /** Parses `count` length-prefixed step results from a Resolve response. Returns undefined if any is missing. */
 export function parseStepResults(answer: Uint8Array, count: number): StepResult[] | undefined {
     const results: StepResult[] = [];
-    for (let at = 0; results.length < count; ) {
+    for (let at = 0; results.length < count;) {
         let length = 0,
             byte = 128;
         for (let shift = 0; byte >= 128 && shift < 28 && at < answer.length; shift += 7) {
@@ -289,7 +289,7 @@ function decodeResult(reader: Unpacker): Response["result"] {
     if (!reader.is(TRANSACTION)) throw unsupported;
     const inner = reader.message(),
         steps: StepResult[] = [];
-    let answer = EMPTY,
+    let answer: Uint8Array = EMPTY,
         reason = Reason.UNSPECIFIED;
     if (!inner.next() || !inner.is(1)) throw unsupported;
     const outcome = inner.number();

@@ -1,15 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // ASCII text moves between strings and socket buffers with one plain copy. UTF-8 conversion is many times slower.
-import * as buffers from "node:buffer";
+import {isAscii} from "node:buffer";
 
 /** Shorter text is not worth the check. */
 export const LONG_TEXT_BYTES = 512;
 
 /** Bytes, or a string that has only ASCII characters. */
 export type Content = Uint8Array | string;
-
-// missing before Node 18.15
-const hasOnlyAscii = (buffers as {isAscii?: (bytes: Uint8Array) => boolean}).isAscii ?? (() => false);
 
 /** Text or JSON in a Value, which is converted to bytes only if the generated code needs them. */
 export class AsciiValue {
@@ -55,7 +52,7 @@ export function copyBytes(bytes: Uint8Array): Buffer {
 
 /** Returns bytes [start, end) as a string if they are long and ASCII. */
 export function decodeLongAscii(data: Uint8Array, start: number, end: number): string | undefined {
-    return end - start >= LONG_TEXT_BYTES && hasOnlyAscii(data.subarray(start, end))
+    return end - start >= LONG_TEXT_BYTES && isAscii(data.subarray(start, end))
         ? asBuffer(data).toString("latin1", start, end)
         : undefined;
 }

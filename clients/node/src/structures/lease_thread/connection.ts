@@ -34,7 +34,7 @@ function readResponses(socket: Socket, receive: (response: Response) => void): v
         endRead: () => undefined,
         breakOff: (reason) => socket.destroy(new Error(reason)),
     });
-    socket.on("data", (bytes) => {
+    socket.on("data", (bytes: Buffer) => {
         try {
             reader.feed(bytes);
         } catch (error) {

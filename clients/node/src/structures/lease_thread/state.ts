@@ -34,9 +34,7 @@ export function groupByNode(list: readonly Lease[]): Map<string, Lease[]> {
         const grid = grids.get(lease.grid);
         if (!grid) continue;
         const key = `${lease.grid} ${nodeOf(grid, lease.address)}`;
-        const group = groups.get(key) ?? [];
-        group.push(lease);
-        groups.set(key, group);
+        groups.getOrInsert(key, []).push(lease);
     }
     return groups;
 }
