@@ -15,9 +15,16 @@ TOP = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 EXEMPT = "scripts/lint-exempt"
 
 # Increment the directory's number when a tool's version changes.
-TOOLS = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mcomp-lint-2")
+TOOLS = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mcomp-lint-3")
 PYTHON_PACKAGES = ["ruff==0.9.10"]
-NODE_PACKAGES = ["eslint@9.39.1", "@eslint/js@9.39.1", "typescript-eslint@8.46.4", "typescript@5.4.5", "prettier@3.6.2"]
+# typescript-eslint does not support TypeScript 7.
+NODE_PACKAGES = [
+    "eslint@10.17.0",
+    "@eslint/js@10.0.1",
+    "typescript-eslint@8.80.0",
+    "typescript@6.0.3",
+    "prettier@3.10.3",
+]
 
 LANGUAGES = {
     ".c": "c",

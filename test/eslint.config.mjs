@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // For scripts/lint.
 import js from "@eslint/js";
+import {defineConfig} from "eslint/config";
 import typescript from "typescript-eslint";
 
-export default typescript.config(
+export default defineConfig(
     js.configs.recommended,
-    ...typescript.configs.recommended,
+    typescript.configs.recommended,
     {
         languageOptions: {
             globals: {

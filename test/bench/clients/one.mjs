@@ -131,7 +131,7 @@ async function measure(call, seconds) {
 const client = process.argv[2] === "mcomp" ? await mcompCalls() : redisCalls();
 // Not process.stdin or console.log(): their streams would make V8 deoptimize the stream code that the client has just
 // warmed up.
-for (let line = Buffer.alloc(256), length; (length = readSync(0, line)) > 0; ) {
+for (let line = Buffer.alloc(256), length; (length = readSync(0, line)) > 0;) {
     const [seconds, kind, ...numbers] = line.toString("latin1", 0, length).split(" ");
     const [inFlight, keys, valueBytes, batch] = numbers.map(Number),
         bytes = Buffer.alloc(valueBytes, "x");

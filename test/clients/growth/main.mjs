@@ -56,7 +56,7 @@ const commands = {
 
     async fill(count) {
         await write(0);
-        for (let written = 1; written < count; ) {
+        for (let written = 1; written < count;) {
             const before = written,
                 keys = new Set();
             for await (const [key] of busy.entries) {
@@ -156,7 +156,7 @@ const commands = {
 };
 
 // Each line is sent after the previous one was answered, so one read returns one line.
-for (let bytes; (bytes = (await promisify(read)(0, input, 0, input.length, null)).bytesRead) > 0; ) {
+for (let bytes; (bytes = (await promisify(read)(0, input, 0, input.length, null)).bytesRead) > 0;) {
     const [command, ...words] = input.toString("utf8", 0, bytes).trim().split(" ");
     writeSync(1, `${JSON.stringify((await commands[command](...words)) ?? null)}\n`);
 }
