@@ -16,7 +16,7 @@ EXEMPT = "scripts/lint-exempt"
 
 # Increment the directory's number when a tool's version changes.
 TOOLS = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mcomp-lint-3")
-PYTHON_PACKAGES = ["ruff==0.9.10"]
+PYTHON_PACKAGES = ["ruff==0.17.9"]
 # typescript-eslint does not support TypeScript 7.
 NODE_PACKAGES = [
     "eslint@10.17.0",

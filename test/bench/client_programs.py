@@ -172,7 +172,7 @@ def node_client(top: str = TOP) -> tuple[list[str], dict[str, str]]:
     run([os.path.join(top, "clients", "node", "test", "run"), "--build"], MCOMP_BUILD=build)
     if not os.path.isdir(os.path.join(tool("ioredis"), "node_modules")):
         os.makedirs(tool("ioredis"), exist_ok=True)
-        run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", tool("ioredis"), "ioredis@5"])
+        run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", tool("ioredis"), "ioredis@6"])
     client = os.path.join(build, "clients", "node", "clients", "node", "dist", "src", "index.js")
     return ["node", os.path.join(top, SOURCES, "one.mjs")], {"MODULES": tool("ioredis"), "MCOMP_CLIENT": client}
 

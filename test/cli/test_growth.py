@@ -190,8 +190,10 @@ class Migrations(unittest.TestCase):
                 what="a part on node 2",
             )
             wait_until(
-                lambda: re.findall(r"(?m)^(dict\S+) .* (\d+) entries", run("region", "list", config=grid.config).stdout)
-                == [("dict/big", str(keys))],
+                lambda: (
+                    re.findall(r"(?m)^(dict\S+) .* (\d+) entries", run("region", "list", config=grid.config).stdout)
+                    == [("dict/big", str(keys))]
+                ),
                 what="one row with all entries",
             )
             self.assertGreater(sum(node["migration"]["completed"] for node in grid.json("status")), 0)

@@ -38,7 +38,7 @@ def c(task):
     return [os.path.join(BUILD, "test", "docs", "docs_" + task)]
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def go_folder():
     """Build the programs with the same options as most other tests, to share the compiler cache."""
     folder = tempfile.TemporaryDirectory(prefix="mcomp-tasks-")
@@ -61,7 +61,7 @@ def go(task):
     return [os.path.join(go_folder().name, task)] if shutil.which("go") else None
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def can_run_javascript():
     """Reuse the build of the client's tests, or create it for them."""
     done = subprocess.run(

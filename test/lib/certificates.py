@@ -187,9 +187,7 @@ class Authority:
 
 
 def _timestamp_in_days(days_from_now: float) -> str:
-    return (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=days_from_now)).strftime(
-        "%Y%m%d%H%M%SZ"
-    )
+    return (datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=days_from_now)).strftime("%Y%m%d%H%M%SZ")
 
 
 def main() -> int:

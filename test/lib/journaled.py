@@ -10,7 +10,8 @@ import shutil
 import signal
 import struct
 import tempfile
-from typing import Any, Sequence
+from collections.abc import Sequence
+from typing import Any
 
 from lib.clock import SteppingClocks, WallClock
 from lib.grid import SHARED_MEMORY, Daemon, Grid, program

@@ -72,8 +72,10 @@ class NameTableCase(unittest.TestCase):
         with self.grid.connect_as("root", self.grid.initial_nodes - 1) as root:
             self.ok(root, "drop_region", region=region.key)
             wait_until(
-                lambda: self.ok(root, "read", address=self.entry_address(region), length=8)["read"]["data"]
-                != struct.pack("<Q", region.key["id"]),
+                lambda: (
+                    self.ok(root, "read", address=self.entry_address(region), length=8)["read"]["data"]
+                    != struct.pack("<Q", region.key["id"])
+                ),
                 what="the entry to be freed",
             )
 

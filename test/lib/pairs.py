@@ -132,8 +132,9 @@ class Pairs(Grid):
         """Waits until these nodes (by default all) have a primary and a backup that is in sync."""
         for node in nodes or range(self.nodes):
             wait_until(
-                lambda node=node: {self.status(node, second=second).get("copy_role") for second in (False, True)}
-                == {PRIMARY, BACKUP},
+                lambda node=node: (
+                    {self.status(node, second=second).get("copy_role") for second in (False, True)} == {PRIMARY, BACKUP}
+                ),
                 what=f"two copies of node {node}",
             )
 

@@ -24,7 +24,6 @@ import numpy as np
 import mcomp
 import mcomp.aio
 from mcomp._arrays import atomic
-from mcomp._base import wire
 
 SHAPE = (80_000, 128)  # of float32: 39 MiB, on three nodes
 ADDER = """

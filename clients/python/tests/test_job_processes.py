@@ -309,8 +309,10 @@ class Workers(unittest.TestCase):
             is_down.set()
             subjects = [f"{prefix}{name}:" for prefix in ("", "async-") for name in ("idle", "busy", "events")]
             wait_until(
-                lambda: any(one.done() for one in workers + readers)
-                or all(f"/{one}" in str(logs.output) for one in subjects)
+                lambda: (
+                    any(one.done() for one in workers + readers)
+                    or all(f"/{one}" in str(logs.output) for one in subjects)
+                )
             )
             self.real.start()
             for prefix in ("", "async-"):

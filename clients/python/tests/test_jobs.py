@@ -15,9 +15,9 @@ import subprocess
 import sys
 import unittest
 from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Callable
-from unittest import mock
+from typing import Any
 
 import support
 from lib import grid as real

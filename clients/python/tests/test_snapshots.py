@@ -236,7 +236,7 @@ class PointInTime(unittest.TestCase):
         path = self.grid.fetch_snapshot(first, self.copies)
         self.assertRegex(
             os.path.basename(path),
-            rf"{self.real.name}-00000000-{first.astimezone(datetime.timezone.utc):%Y%m%dT%H%M%SZ}\.mcsnap",
+            rf"{self.real.name}-00000000-{first.astimezone(datetime.UTC):%Y%m%dT%H%M%SZ}\.mcsnap",
         )
         with mcomp.Snapshot(path) as snapshot:
             snapshot.verify()

@@ -30,4 +30,13 @@ static inline void shared_buffer_resolve(const uint8_t *buffer, struct wire_requ
     }
 }
 
+/** Decodes the request in [body, end), and resolves it. Returns false if it is invalid, or if out of memory. */
+static inline bool shared_buffer_decode(const uint8_t *buffer, struct wire_request *request, const uint8_t *body,
+                                        const uint8_t *end, struct arena *arena)
+{
+    bool is_decoded = wire_request_decode(request, body, (size_t)(end - body), arena);
+    shared_buffer_resolve(buffer, request);
+    return is_decoded;
+}
+
 #endif

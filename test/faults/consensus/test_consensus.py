@@ -509,13 +509,16 @@ class Disks(unittest.TestCase):
             council.delete_state(2)
             council.start(0, 1, 2)
             wait_until(
-                lambda: "no majority: the servers of the nodes 1, 2 have lost their directories"
-                in council.voters[0].ask("waits"),
+                lambda: (
+                    "no majority: the servers of the nodes 1, 2 have lost their directories"
+                    in council.voters[0].ask("waits")
+                ),
                 what="the reason",
             )
             wait_until(
-                lambda: "was empty, and a majority of the others must let this voter in"
-                in council.voters[1].ask("waits"),
+                lambda: (
+                    "was empty, and a majority of the others must let this voter in" in council.voters[1].ask("waits")
+                ),
                 what="the reason",
             )
             council.kill(1)

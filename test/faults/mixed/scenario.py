@@ -101,7 +101,7 @@ class Scenario:
 
     def log(self, *words: object) -> None:
         with (self.cluster.top / "steps").open("a") as file:
-            print(f"{datetime.datetime.now(datetime.timezone.utc):%T.%f} {self.steps:4}", *words, file=file)
+            print(f"{datetime.datetime.now(datetime.UTC):%T.%f} {self.steps:4}", *words, file=file)
 
     def report(self, text: str) -> None:
         """Records a fault after which the model is still valid. The run continues, since it may find others."""

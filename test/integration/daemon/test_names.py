@@ -35,8 +35,10 @@ class NamedGrid(Grid):
             text = file.read()
         text = re.sub(
             r"node (\d) \{.*\}",
-            lambda node: f'node {node[1]} {{ address = "n{node[1]}:{self.ports[0].number}" '
-            f'snapshot_address = "n{node[1]}:{self.snapshot_ports[0].number}" }}',
+            lambda node: (
+                f'node {node[1]} {{ address = "n{node[1]}:{self.ports[0].number}" '
+                f'snapshot_address = "n{node[1]}:{self.snapshot_ports[0].number}" }}'
+            ),
             text,
         )
         with open(self.config, "w", encoding="utf-8") as file:

@@ -148,8 +148,10 @@ class Watches(unittest.TestCase):
                     client.send("watch", address=0, length=len(SEEN) * PAGE, seen=SEEN, wait_ms=60000)
             more, poor = users.connect("greedy"), users.connect("poor")
             wait_until(
-                lambda: more.call("watch", address=0, length=PAGE, seen=SEEN[:1], wait_ms=1)["status"]
-                == "RESOURCE_EXHAUSTED",
+                lambda: (
+                    more.call("watch", address=0, length=PAGE, seen=SEEN[:1], wait_ms=1)["status"]
+                    == "RESOURCE_EXHAUSTED"
+                ),
                 what="all pages to be watched",
             )
             poor.send("watch", address=0, length=PAGE, seen=SEEN[:1], wait_ms=60000)

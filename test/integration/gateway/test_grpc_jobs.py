@@ -565,8 +565,10 @@ class SmallNodes(JobsCase):
             return [future.result().job.id for future in waiting if future.done() and future.result().HasField("job")]
 
         wait_until(
-            lambda: len(taken()) == len(numbers)
-            or any(future.done() and not future.result().HasField("job") for future in waiting),
+            lambda: (
+                len(taken()) == len(numbers)
+                or any(future.done() and not future.result().HasField("job") for future in waiting)
+            ),
             what="the waiting calls to get all jobs",
         )
         self.assertLessEqual(collections.Counter(taken()), collections.Counter(numbers))

@@ -291,8 +291,9 @@ class Users(RightsCase):
         client.Write(address=self.address, data=b"abc")
         log = pathlib.Path(self.grid.path("operations.log"))
         wait_until(
-            lambda: f"addr={self.address:#x} len=3 status=OK who=admin/seen via=node/1\n"
-            in log.read_text(encoding="utf-8")
+            lambda: (
+                f"addr={self.address:#x} len=3 status=OK who=admin/seen via=node/1\n" in log.read_text(encoding="utf-8")
+            )
         )
         listed = self.list_clients("admin seen")
         callers = [one for one in listed if one["grpc"]]

@@ -382,10 +382,9 @@ class Splitting(SplitTestCase):
         grid.mcomp("region", "drop", "dict/saved")
         for node, length in (0, 5 * MIB), (1, 7 * MIB):
             wait_until(
-                lambda node=node, length=length: grid.mcomp(
-                    "region", "create", f"filler{node}", length, "--node", node, check=False
-                ).returncode
-                == 0,
+                lambda node=node, length=length: (
+                    grid.mcomp("region", "create", f"filler{node}", length, "--node", node, check=False).returncode == 0
+                ),
                 what="space for a filler",
             )
         failed = grid.mcomp("snapshot", "restore", "--yes", "newest", "dict/saved", check=False)

@@ -488,8 +488,10 @@ class Startup(unittest.TestCase):
             with open(f"{grid.disk}/broken", "wb"):
                 pass
             wait_until(
-                lambda: b"cannot write its journal"
-                in grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False).stderr
+                lambda: (
+                    b"cannot write its journal"
+                    in grid.mcomp("write", 100, "--text", "later", "--timeout", "1s", check=False).stderr
+                )
             )
             reported = grid.mcomp("status")
             self.assertIn(b"failed", reported.stdout)
@@ -515,8 +517,10 @@ class Startup(unittest.TestCase):
             with open(broken, "wb"):
                 pass
             wait_until(
-                lambda: b"nothing was done"
-                in grid.mcomp("write", 100, "--text", "wrong", "--timeout", "1s", check=False).stderr
+                lambda: (
+                    b"nothing was done"
+                    in grid.mcomp("write", 100, "--text", "wrong", "--timeout", "1s", check=False).stderr
+                )
             )
             os.unlink(broken)
             wait_until(
@@ -601,8 +605,10 @@ class Startup(unittest.TestCase):
             )
             # Until the server notices the failure, these writes are applied too.
             wait_until(
-                lambda: b"cannot write its journal"
-                in grid.mcomp("write", 1800 << 10, "--text", "later", "--timeout", "1s", check=False).stderr
+                lambda: (
+                    b"cannot write its journal"
+                    in grid.mcomp("write", 1800 << 10, "--text", "later", "--timeout", "1s", check=False).stderr
+                )
             )
             is_refused("add", 8, 1)
             is_refused("region", "create", "two", 64)

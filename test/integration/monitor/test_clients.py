@@ -119,8 +119,10 @@ class Unsecured(unittest.TestCase):
         with subprocess.Popen(bench, stdout=subprocess.DEVNULL) as busy:
             try:
                 wait_until(
-                    lambda: clients(self.grid)[0]["process_id"] == busy.pid
-                    and clients(self.grid)[0]["rate"]["written_bytes"] > 0
+                    lambda: (
+                        clients(self.grid)[0]["process_id"] == busy.pid
+                        and clients(self.grid)[0]["rate"]["written_bytes"] > 0
+                    )
                 )
                 first = re.compile(rf" *- +mcomp/\S+ +{busy.pid} .*127\.0\.0\.1")
                 wait_until(lambda: first.match(mcomp(self.grid, "clients").stdout.split("\n")[1]))

@@ -314,9 +314,9 @@ class ThreeNodes(unittest.TestCase):
             grid.start()
             for node in range(3):
                 wait_until(
-                    lambda node=node: grid.row(node)
-                    and grid.row(node, SECOND)
-                    and grid.row(node) == grid.row(node, SECOND),
+                    lambda node=node: (
+                        grid.row(node) and grid.row(node, SECOND) and grid.row(node) == grid.row(node, SECOND)
+                    ),
                     what=f"a row of {node}",
                 )
                 row = grid.row(node)

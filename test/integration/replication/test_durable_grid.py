@@ -368,8 +368,9 @@ class Checkpoints(unittest.TestCase):
                             grid.status(0, grid.primary(0)).get("journal_syncs", 0),
                         )
                         wait_until(
-                            lambda syncs=syncs: abs(grid.status(0, grid.primary(0)).get("journal_syncs", syncs) - syncs)
-                            > 50,
+                            lambda syncs=syncs: (
+                                abs(grid.status(0, grid.primary(0)).get("journal_syncs", syncs) - syncs) > 50
+                            ),
                             what="writes",
                         )
                         grid.kill_process(0, side, grid.rng.choice((signal.SIGTERM, signal.SIGKILL)))

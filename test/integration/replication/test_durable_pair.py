@@ -80,8 +80,9 @@ class Pair(DurableGrid):
         """Waits until the process gives this reason for its role, or the node is served with two copies. Returns its
         status."""
         return wait_until(
-            lambda: (text in (status := self.status(1, side)).get("copy_text", "") or status.get("copies") == 2)
-            and status,
+            lambda: (
+                (text in (status := self.status(1, side)).get("copy_text", "") or status.get("copies") == 2) and status
+            ),
             what=text,
         )
 
@@ -111,8 +112,10 @@ class Pair(DurableGrid):
         self.kill_process(*COUNCIL)
         self.start_sides(side)
         wait_until(
-            lambda: "does not know yet" in (one := self.status(1, side)).get("copy_text", "")
-            or one.get("copy_role") == PRIMARY,
+            lambda: (
+                "does not know yet" in (one := self.status(1, side)).get("copy_text", "")
+                or one.get("copy_role") == PRIMARY
+            ),
             what="the replay",
         )
 
@@ -225,8 +228,10 @@ class Responses(unittest.TestCase):
                     for number, connection in enumerate(connections, 1):
                         connection.send("write", address=grid.size + number * part, data=data)
                 wait_until(
-                    lambda: segment_data(grid.memory(1, HOME)).count(data[-16:]) == 9
-                    or grid.status(1, HOME).get("journal_state") == FAILS,
+                    lambda: (
+                        segment_data(grid.memory(1, HOME)).count(data[-16:]) == 9
+                        or grid.status(1, HOME).get("journal_state") == FAILS
+                    ),
                     what="the writes to reach the memory",
                 )
                 grid.kill_process(1, HOME)
@@ -354,8 +359,10 @@ class Roles(unittest.TestCase):
             with grid.fault(HOME, "broken"), grid.connect(HOME) as connection:
                 connection.send("write", address=grid.size, data=b"unsynced")
                 wait_until(
-                    lambda: "op=resign" in grid.processes[1, HOME].log()
-                    or grid.status(1, HOME).get("journal_state") == FAILS,
+                    lambda: (
+                        "op=resign" in grid.processes[1, HOME].log()
+                        or grid.status(1, HOME).get("journal_state") == FAILS
+                    ),
                     what="the failure",
                 )
                 idle(2 * QUIET_S)

@@ -106,8 +106,10 @@ class FailingDisks(unittest.TestCase):
         """Machine 1 has node 0's backup and node 1's primary."""
         with MonitoredGrid() as grid:
             wait_until(
-                lambda: "3 of 3 nodes have all their data on two disks" in findings(grid)
-                and grid.primary(0) == grid.primary(1) == HOME
+                lambda: (
+                    "3 of 3 nodes have all their data on two disks" in findings(grid)
+                    and grid.primary(0) == grid.primary(1) == HOME
+                )
             )
             self.assertRegex(grid.mcomp("status").stdout.decode(), r"COPIES +JOURNAL\n.* 2/2 +always\n")
             self.assertRegex(grid.mcomp("copies").stdout.decode(), r"JOURNAL +SYNC\n.* always +[\d.]+ .?s\n")
@@ -120,8 +122,10 @@ class FailingDisks(unittest.TestCase):
                 write(grid, "other", MIB)
                 self.assertEqual(grid.status(1, SECOND).get("copy_role"), PRIMARY)
                 wait_until(
-                    lambda: "node 0 has its data on one disk only: the node's other process refuses to follow: its journal fails"
-                    in findings(grid)
+                    lambda: (
+                        "node 0 has its data on one disk only: the node's other process refuses to follow: its journal fails"
+                        in findings(grid)
+                    )
                 )
                 self.assertEqual(json.loads(grid.mcomp("--json", "status").stdout)[0]["disks"], 1)
                 self.assertEqual(
@@ -265,8 +269,10 @@ class FailingDisks(unittest.TestCase):
             for node in (1, 2):
                 grid.kill_process(node, HOME, signal.SIGCONT)
             wait_until(
-                lambda: grid.status(0, HOME).get("copy_role") == PRIMARY
-                or "op=follow" in grid.processes[0, HOME].log().partition("op=resign")[2]
+                lambda: (
+                    grid.status(0, HOME).get("copy_role") == PRIMARY
+                    or "op=follow" in grid.processes[0, HOME].log().partition("op=resign")[2]
+                )
             )
             self.assertEqual(grid.status(0, HOME).get("copy_role"), PRIMARY, "the node went to a dead process")
             self.assertEqual(read(grid), b"first")
@@ -280,8 +286,10 @@ class FailingDisks(unittest.TestCase):
             grid.mcomp("write", 0, stdin=data)
             with grid.disk_fault(0, "broken"):
                 wait_until(
-                    lambda: b"cannot write its journal"
-                    in grid.mcomp("write", 0, "--timeout", "1s", stdin=data[:8], check=False).stderr
+                    lambda: (
+                        b"cannot write its journal"
+                        in grid.mcomp("write", 0, "--timeout", "1s", stdin=data[:8], check=False).stderr
+                    )
                 )
                 grid.start_processes((0, SECOND))
                 wait_until_alone(grid, SECOND)
@@ -296,8 +304,10 @@ class FailingDisks(unittest.TestCase):
             stop_second(grid)
             with grid.disk_fault(0, "broken"), grid.disk_fault(1, "slow"):
                 wait_until(
-                    lambda: b"cannot write its journal"
-                    in grid.mcomp("write", 100, "--text", "first", "--timeout", "1s", check=False).stderr
+                    lambda: (
+                        b"cannot write its journal"
+                        in grid.mcomp("write", 100, "--text", "first", "--timeout", "1s", check=False).stderr
+                    )
                 )
                 grid.start_processes((0, SECOND))
                 wait_until(lambda: "op=detach" in grid.processes[0, HOME].log())
@@ -361,8 +371,10 @@ class LostDisk(unittest.TestCase):
                 grid.lose_disk(0)
                 grid.start_processes((0, SECOND))
                 wait_until(
-                    lambda: "which served it alone. This one has the data up to"
-                    in grid.status(0, SECOND).get("copy_text", "")
+                    lambda: (
+                        "which served it alone. This one has the data up to"
+                        in grid.status(0, SECOND).get("copy_text", "")
+                    )
                 )
                 grid.kill_process(0, SECOND, signal.SIGSTOP)
                 grid.start_machines(0)

@@ -92,8 +92,10 @@ class PowerCuts(unittest.TestCase):
     def wait_for_missing_machine(self, grid: ReplicatedGrid) -> None:
         """Waits until the recovery reports that a machine is missing."""
         wait_until(
-            lambda: b"which does not answer: start it, or replace its machine"
-            in grid.mcomp("recover", "--timeout", "1s", check=False).stdout
+            lambda: (
+                b"which does not answer: start it, or replace its machine"
+                in grid.mcomp("recover", "--timeout", "1s", check=False).stdout
+            )
         )
 
     def snapshot(self, grid: ReplicatedGrid, disks: Disks) -> str:

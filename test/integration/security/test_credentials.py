@@ -167,8 +167,9 @@ class RefusedFiles(unittest.TestCase):
                 # an address that is reserved for documentation. The server only tries to bind it
                 pathlib.Path(grid.config).write_text(text.replace("127.0.0.1", "203.0.113.1"))
                 wait_until(
-                    lambda: "not have that address"
-                    in connection.call("status")["node_status"].get("config_problem", ""),
+                    lambda: (
+                        "not have that address" in connection.call("status")["node_status"].get("config_problem", "")
+                    ),
                     what="the address",
                 )
 

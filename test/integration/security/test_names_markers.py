@@ -254,8 +254,10 @@ class MarkerTestCase(unittest.TestCase):
         before = self.history.counts.copy()
         try:
             wait_until(
-                lambda: self.history.failures
-                or all(self.history.counts[event] >= before[event] + count for event in events),
+                lambda: (
+                    self.history.failures
+                    or all(self.history.counts[event] >= before[event] + count for event in events)
+                ),
                 what=str(events),
             )
         except AssertionError as error:

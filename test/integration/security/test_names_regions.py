@@ -516,8 +516,10 @@ class Failures(RegionCase):
         self.create("shop", "shop:first", node_plus_one=2)
         self.grid.servers[0].kill(signal.SIGSTOP)
         wait_until(
-            lambda: "node 0"
-            in self.user("shop").call("create_region", 500, **creation("shop:x", node_plus_one=1))["message"]
+            lambda: (
+                "node 0"
+                in self.user("shop").call("create_region", 500, **creation("shop:x", node_plus_one=1))["message"]
+            )
         )
 
     def test_a_queue_is_bounded_and_survives_its_connection(self):

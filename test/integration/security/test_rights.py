@@ -910,8 +910,10 @@ class Gateways(unittest.TestCase):
                 ["PERMISSION_DENIED"] * 2,
             )
             wait_until(
-                lambda: "len=8 status=OK via=gateway\n"
-                in pathlib.Path(grid.path("operations.log")).read_text(encoding="utf-8")
+                lambda: (
+                    "len=8 status=OK via=gateway\n"
+                    in pathlib.Path(grid.path("operations.log")).read_text(encoding="utf-8")
+                )
             )
 
 

@@ -74,8 +74,9 @@ class Newest(unittest.TestCase):
             snapshot(grid)
             grid.kill()
             wait_until(
-                lambda: b"although one is due every"
-                in grid.mcomp("snapshot", "fetch", "newest", "-", check=False).stderr,
+                lambda: (
+                    b"although one is due every" in grid.mcomp("snapshot", "fetch", "newest", "-", check=False).stderr
+                ),
                 what="a warning",
             )
             self.assert_refused(grid, "100ms", b"old, and the limit is")

@@ -17,7 +17,7 @@ PREFIX = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "mco
 # Helm 3, because the test on a cluster has Helm 4.
 INSTALLERS = (
     ["micromamba", "create", "-qy", "-p", str(PREFIX), "--override-channels", "-c", "conda-forge", "kubernetes-helm=3"],
-    ["go", "install", "helm.sh/helm/v3/cmd/helm@v3.19.0"],
+    ["go", "install", "helm.sh/helm/v3/cmd/helm@v3.22.2"],
 )
 
 Objects = dict[str, Any]

@@ -4,6 +4,7 @@
 Builds the images that the tests need, from the release build, and saves them for local-cluster."""
 
 import os
+import shutil
 import sys
 import tempfile
 from pathlib import Path
@@ -21,8 +22,9 @@ CLIENT_IMAGE = "mcomp-test:clients"
 PAUSE_IMAGE = "mcomp-test:pause"
 
 CLIENT_STEPS = """
-RUN apt-get -q update && apt-get -q install -y --no-install-recommends python3 python3-protobuf nodejs
+RUN apt-get -q update && apt-get -q install -y --no-install-recommends python3 python3-protobuf libatomic1
 COPY . /clients
+RUN ln -s /clients/nodejs /usr/local/bin/node
 ENV PYTHONPATH=/clients/python MCOMP_CLIENT=/clients/node/dist/src/index.js
 USER 1000
 """
@@ -43,6 +45,7 @@ def collect_clients() -> dict[str, Path]:
         "lib": TOP / "test/lib",
         "python": TOP / "clients/python",
         "python-released": Path(releases.sources(RELEASE), "clients/python"),
+        "nodejs": Path(shutil.which("node") or "node"),  # Debian's is too old
         "node": Path(languages.BUILD, "clients/node/clients/node"),
         **{
             f"counter-{language}{Path(command[-1]).suffix}": Path(command[-1]) for language, command in programs.items()

@@ -145,8 +145,10 @@ class FailedOperations(unittest.TestCase):
         for pod in ("mcomp-0", "mcomp-1", "mcomp-2"):
             grid.kubectl("annotate", "--overwrite", "pod", pod, f"config={active['metadata']['resourceVersion']}")
         wait_until(
-            lambda: {grid.kubectl("exec", f"mcomp-{i}", "--", "cat", MOUNTED_CONFIG) for i in range(3)}
-            == {active["data"]["mcomp.cfg"]},
+            lambda: (
+                {grid.kubectl("exec", f"mcomp-{i}", "--", "cat", MOUNTED_CONFIG) for i in range(3)}
+                == {active["data"]["mcomp.cfg"]}
+            ),
             what="the configuration in all pods",
         )
 

@@ -3,8 +3,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any, Callable, TypeVar
+from collections.abc import Callable, Generator
+from typing import Any, TypeVar
 
 from .._base.units import DefaultTimeout, Duration
 from .._conn.window import Windows

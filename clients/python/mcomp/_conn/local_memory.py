@@ -76,7 +76,8 @@ def _map(file: int, length: int) -> memoryview:
 
 
 @functools.cache
-def _load_c_library() -> Any:
+def load_c_library() -> Any:
+    """Returns the C library, for calls that Python lacks."""
     import ctypes  # slow to load
 
     library = ctypes.CDLL(None, use_errno=True)
@@ -101,7 +102,7 @@ def map_over(view: memoryview, file: int, offset: int) -> None:
         raise OSError(ONLY_LINUX)
     import ctypes
 
-    library, address = _load_c_library(), _address_of(view)
+    library, address = load_c_library(), _address_of(view)
     flags = MAP_FIXED | (mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS if file < 0 else mmap.MAP_SHARED)
     start, length = ctypes.c_size_t(address), ctypes.c_size_t(len(view))
     protection = mmap.PROT_READ | (0 if view.readonly else mmap.PROT_WRITE)

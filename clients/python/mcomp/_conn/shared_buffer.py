@@ -9,10 +9,19 @@ import socket
 import sys
 from collections.abc import Container
 
-from .local_memory import map_over
+from .local_memory import load_c_library, map_over
 
 BUFFER_BYTES = 4 << 20
 WRITE_BYTES_MIN = 32 << 10  # the socket is as fast for less
+# Portable builds of Python, such as those of uv and conda, lack these constants and os.memfd_create().
+MFD_CLOEXEC, MFD_ALLOW_SEALING, F_ADD_SEALS, F_SEAL_SHRINK = 1, 2, 1033, 2
+
+
+def _create_file() -> int:
+    file: int = load_c_library().memfd_create(b"mcomp", MFD_CLOEXEC | MFD_ALLOW_SEALING)
+    if file < 0:
+        raise OSError("cannot create a file in memory")
+    return file
 
 
 class SharedBuffer:
@@ -31,13 +40,13 @@ class SharedBuffer:
         import fcntl  # Windows lacks it
 
         try:
-            with open(os.memfd_create("mcomp", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "rb", 0) as file:
+            with open(_create_file(), "rb", 0) as file:
                 os.ftruncate(file.fileno(), BUFFER_BYTES)
-                fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK)
+                fcntl.fcntl(file, F_ADD_SEALS, F_SEAL_SHRINK)
                 view = memoryview(mmap.mmap(-1, BUFFER_BYTES, mmap.MAP_PRIVATE, mmap.PROT_READ | mmap.PROT_WRITE))
                 map_over(view, file.fileno(), 0)  # mmap.mmap() would keep a descriptor open
                 return SharedBuffer(view), socket.send_fds(sock, [hello], [file.fileno()])
-        except (OSError, AttributeError):  # a build of Python may lack memfd_create()
+        except OSError:
             return None, 0
 
     def put(self, number: int, data: memoryview, unanswered: Container[int]) -> int | None:

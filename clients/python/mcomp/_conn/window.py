@@ -12,14 +12,14 @@ import asyncio
 import math
 import time
 from collections import OrderedDict
-from collections.abc import Coroutine, Hashable
-from typing import Any, Callable, Optional, TypeVar
+from collections.abc import Callable, Coroutine, Hashable
+from typing import Any, TypeVar
 
 from .._base.units import DefaultTimeout
 from ..errors import Conflict, Error, Span, TimedOut, Unavailable, make_error
 
 T = TypeVar("T")
-Split = Callable[[], Optional[Hashable]]  # returns the key of a narrower window, or None if that is not known yet
+Split = Callable[[], Hashable | None]  # returns the key of a narrower window, or None if that is not known yet
 CALLS_MAX = 256
 TICK_S = 0.1  # how often the queues are checked
 IDLE_WINDOWS_MIN = 64  # idle windows retained for reuse

@@ -5,8 +5,8 @@ the asyncio interface can run them."""
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Generator
-from typing import Any, Callable, TypeVar
+from collections.abc import Awaitable, Callable, Generator
+from typing import Any, TypeVar
 
 from .._base.units import DefaultTimeout
 from .calls import Call

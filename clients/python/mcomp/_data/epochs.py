@@ -9,8 +9,8 @@ import contextlib
 import dataclasses
 import functools
 import time
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Callable, Protocol, TypeVar
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from .._base.units import Duration
 from .._base.wire import WORD_BYTES

@@ -4,7 +4,8 @@ an operation take over if anything unusual happens. That also shortens the time 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Callable
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from .._base import wire
 from .._conn.connection import PROBE_AFTER_S, Connection, milliseconds

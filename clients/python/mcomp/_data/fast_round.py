@@ -4,8 +4,8 @@ fast_path.py, it uses the sockets directly, and lets an operation take over if a
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._base import wire
 from .._conn.connection import BUFFERS_MAX, Connection, milliseconds
@@ -29,7 +29,7 @@ class Execution(NamedTuple):
 
 
 # A request in flight: its index in the round, its id, its frame, the bytes sent, and the session of an Execution.
-Flight = tuple[int, int, list[wire.Buffer], int, Optional[Session]]
+Flight = tuple[int, int, list[wire.Buffer], int, Session | None]
 
 
 def _find_connections(engine: Engine, requests: Sequence[Question | Execution]) -> dict[Connection, Session | None]:

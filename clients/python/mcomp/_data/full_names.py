@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from typing import Callable
+from collections.abc import Callable
 
 from .._base.names import LABEL_AT, LABEL_BYTES, apply_label, has_label
 from ..config import Config

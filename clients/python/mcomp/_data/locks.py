@@ -7,7 +7,8 @@ import dataclasses
 import inspect
 import operator
 import weakref
-from typing import TYPE_CHECKING, Any, Callable
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
 from .._base import names, wire
 from .._base.portable import boot_time as now

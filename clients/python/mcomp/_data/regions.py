@@ -8,8 +8,8 @@ import dataclasses
 import math
 import re
 import struct
-from collections.abc import Sequence
-from typing import Any, Callable, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
 
 from .._base import names
 from .._base.names import NAME, is_name, shown_name, stored_name

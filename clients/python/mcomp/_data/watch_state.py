@@ -13,7 +13,8 @@ import enum
 import itertools
 import re
 from collections import deque
-from typing import TYPE_CHECKING, Any, Callable, Union
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
 from .._base import wire
 from .._conn.ops import Op, Piece, PlainOp
@@ -242,7 +243,7 @@ class WatchState:
         """Returns true if the error only means that confirm() must be called again."""
         return self._region is not None and isinstance(error, Aborted)
 
-    def next(self, engine: Engine) -> Union[Change, Error, None]:
+    def next(self, engine: Engine) -> Change | Error | None:
         """Returns the next change, or an error to raise. Returns None if all parts have a request in flight; the caller
         must then drive the engine."""
         for number in range(len(self._parts)):

@@ -94,7 +94,7 @@ class DaemonConnection:
 
     def _convert_error(self, error: Exception) -> Error:
         """Converts a connection exception to an mcomp Error."""
-        if isinstance(error, asyncio.TimeoutError):
+        if isinstance(error, TimeoutError):
             return self._error(Status.DEADLINE_EXCEEDED, "no answer within the time-out")
         if isinstance(error, ssl.SSLError) and self.options.identity is not None:
             return self._error(Status.UNAUTHENTICATED, self.options.identity.explain(error, self.node))
@@ -116,7 +116,7 @@ class DaemonConnection:
         *first, last = parse_numeric(address) or await ServerAddress(address).start_lookup().wait_async()
         share = min(self.options.connect_timeout, (seconds or float("inf")) / (len(first) + 1))
         for found in first:
-            with contextlib.suppress(OSError, asyncio.TimeoutError):
+            with contextlib.suppress(OSError):
                 await asyncio.wait_for(self._connect_to(found[4]), share)
                 return
         await self._connect_to(last[4])
@@ -150,7 +150,7 @@ class DaemonConnection:
                     return
                 except PermissionDenied:  # a user who may only fetch files can use either daemon
                     return
-                except (OSError, asyncio.TimeoutError, Error):
+                except (OSError, Error):
                     self.close()
             self.address = (reachable or addresses)[0]
             if not reachable or time.monotonic() >= end:
@@ -177,7 +177,7 @@ class DaemonConnection:
         try:
             if self.writer is None:
                 await self._open(kind, seconds)
-        except (OSError, asyncio.TimeoutError) as error:
+        except OSError as error:
             raise self._convert_error(error) from None
         self.last_id += 1
         request = Request(id=self.last_id, grid=self.options.config.grid)
@@ -188,7 +188,7 @@ class DaemonConnection:
             assert self.writer is not None
             self.writer.write(wire.frame(request))
             await asyncio.wait_for(self.writer.drain(), seconds)
-        except (OSError, asyncio.TimeoutError) as error:
+        except OSError as error:
             raise self._convert_error(error) from None
 
     async def receive(self, seconds: float | None) -> Any:
@@ -209,7 +209,7 @@ class DaemonConnection:
                 raise self._error(
                     Status.INTERNAL, "another program is listening there: check snapshot_address"
                 ) from None
-            except (OSError, asyncio.TimeoutError) as error:
+            except OSError as error:
                 raise self._convert_error(error) from None
             if not data:
                 raise self._error(Status.UNAVAILABLE, "the process closed the connection")

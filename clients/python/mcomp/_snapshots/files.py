@@ -9,8 +9,8 @@ import datetime
 import math
 import os
 import re
-from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, Callable, TypeVar, Union
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base.hooks import report_warning
 from ..errors import Error, InvalidArgument, NotFound, ProtocolError, Status, TimedOut, Unavailable
@@ -27,7 +27,7 @@ STRAGGLER_TIMEOUT_S = 2.0  # how long to wait for slow nodes once another has re
 REDIRECTS_MAX = 8  # maximum number of redirects to a new leader
 REBUILD_POLL_S = 0.05  # poll interval while a node rebuilds a past state
 LABEL = re.compile(r"([\w.-]+:)?[A-Za-z][\w-]*")  # tells labels from file names; the nodes check the details
-EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
+EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -43,7 +43,7 @@ class SnapshotFile:
 
 
 #: Identifies a snapshot to fetch: a listed file, its name or label, or a point in time that the journals cover
-SnapshotRef = Union[SnapshotFile, datetime.datetime, str]
+SnapshotRef = SnapshotFile | datetime.datetime | str
 
 
 class SnapshotList(list[SnapshotFile]):
@@ -175,7 +175,7 @@ def resolve_paths(file: SnapshotRef, path: str | os.PathLike[str], grid: str) ->
     """Returns the name to request from the nodes, and the local path for the copy."""
     path = os.fspath(path)
     if isinstance(file, datetime.datetime):
-        utc = file.astimezone(datetime.timezone.utc)  # a naive datetime is local time
+        utc = file.astimezone(datetime.UTC)  # a naive datetime is local time
         name, local_name = (
             f"@{(utc - EPOCH) // datetime.timedelta(microseconds=1) * 1000}",
             f"{grid}-00000000-{utc:%Y%m%dT%H%M%SZ}.mcsnap",

@@ -6,8 +6,8 @@ from __future__ import annotations
 import collections
 import datetime
 import itertools
-from collections.abc import Iterable
-from typing import Any, Callable
+from collections.abc import Callable, Iterable
+from typing import Any
 
 from ..errors import DataLoss, Error, InvalidArgument, ProtocolError
 from ..snapshot import SnapshotHeader, checksums

@@ -122,7 +122,12 @@ class AsyncJob(BaseJob):
         """Returns true if a worker's job has raised CancelledError although its task was not cancelled. That is a
         failure, or the job would end one worker after another without using an attempt."""
         task = self._block_owner
-        return self._has_worker and isinstance(error, asyncio.CancelledError) and task is not None and not task.cancelling()
+        return (
+            self._has_worker
+            and isinstance(error, asyncio.CancelledError)
+            and task is not None
+            and not task.cancelling()
+        )
 
     def _withdraw_interrupt(self) -> bool:
         """Withdraws the worker's request to cancel the task. Returns false if there was none, or if the application has

@@ -7,8 +7,8 @@ import asyncio
 import contextlib
 import inspect
 import os
-from collections.abc import AsyncGenerator
-from typing import Any, Callable
+from collections.abc import AsyncGenerator, Callable
+from typing import Any
 
 from .._base.units import Duration
 from ..errors import Error

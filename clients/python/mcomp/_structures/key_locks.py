@@ -9,8 +9,8 @@ caller's deadline.
 from __future__ import annotations
 
 import time
-from collections.abc import Hashable
-from typing import TYPE_CHECKING, Callable, cast
+from collections.abc import Callable, Hashable
+from typing import TYPE_CHECKING, cast
 
 from .._base.portable import call_after_fork
 from .._conn.line_locks import HOLD_MAX_S, LINE_BITS, LineLockRequest, LineLocks

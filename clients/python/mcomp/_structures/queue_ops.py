@@ -8,7 +8,7 @@ import math
 import operator
 import random
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from .._base import wire
 from .._base.units import Duration, Size, to_seconds, check_whole_number
@@ -28,7 +28,7 @@ BATCH_JOBS = 100  # jobs that one transaction changes: a node accepts no more st
 BATCH_BYTES = 128 << 10  # fits into the max_message of any node that has queues
 TAKEN, FAILED = 2, 3  # enum JobPhase
 ABSENT, JOB_TAKEN = 2, 9  # enum Refusal
-Key = Union[str, bytes]
+Key = str | bytes
 _jitter = random.SystemRandom()  # independent of the application's seed, which all workers may share
 
 

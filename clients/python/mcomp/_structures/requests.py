@@ -3,7 +3,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Callable, Optional, Union
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Union
 
 from .._base import wire
 from .._conn.ops import NO_EPOCHS, Epochs, NodeOp, Question
@@ -23,7 +24,7 @@ REQUESTS = wire.Request.DESCRIPTOR.fields_by_number
 REQUEST_NAMES = {number: one.name for number, one in REQUESTS.items()}  # operation names for hooks
 REGION_GONE_ERRORS = (NotFound, OutOfRange)  # the region was dropped or moved, or a restore removed or shortened it
 Message = Union[bytes, "dict[str, Any]"]  # a serialized message, or its fields
-Parser = Optional[Callable[[wire.Buffer], Any]]  # see Question.parser
+Parser = Callable[[wire.Buffer], Any] | None  # see Question.parser
 
 
 class PartOp(NodeOp):

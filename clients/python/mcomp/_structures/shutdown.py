@@ -12,7 +12,6 @@ import contextlib
 import math
 import os
 import signal
-import socket
 import sys
 import threading
 import time
@@ -151,7 +150,7 @@ class _Monitor:
             self.reader.settimeout(min(max(due - now, 0.001), SLEEP_MAX_S))
             try:
                 numbers = self.reader.recv(256)
-            except socket.timeout:
+            except TimeoutError:
                 continue
             count = sum(numbers.count(number) for number in STOP_SIGNALS)
             if count:

@@ -6,7 +6,8 @@ from __future__ import annotations
 import copy
 import functools
 import zlib
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple, TypeVar, Union, cast, overload
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast, overload
 
 from .._base import wire
 from .._base.units import Duration
@@ -48,10 +49,10 @@ if TYPE_CHECKING:
     from .jobs import BaseJob, Job, Queue
     from .logs import AsyncLog, Log
 
-    AnyDictionary = Union[Dictionary, AsyncDictionary]
-    AnyQueue = Union[Queue, AsyncQueue]
-    AnyJob = Union[Job, AsyncJob]
-    AnyLog = Union[Log, AsyncLog]
+    AnyDictionary = Dictionary | AsyncDictionary
+    AnyQueue = Queue | AsyncQueue
+    AnyJob = Job | AsyncJob
+    AnyLog = Log | AsyncLog
 
 SelfT = TypeVar("SelfT", bound="TransactionItems")
 SUCCESSES = Says.COMMITTED, Says.PREPARED

@@ -10,11 +10,11 @@ import importlib
 import json
 import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import chain, compress
 from operator import methodcaller
 from types import ModuleType
-from typing import Any, Callable, Protocol
+from typing import Any, Protocol
 
 from .._base import wire
 from ..errors import FailedPrecondition, InvalidArgument

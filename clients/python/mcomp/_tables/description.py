@@ -7,7 +7,7 @@ import math
 import operator
 import zlib
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Union
+from typing import Any, NamedTuple
 
 from ..errors import InvalidArgument, ProtocolError
 
@@ -51,7 +51,7 @@ class Adam:
     eps: float = 1e-8
 
 
-Optimizer = Union[SGD, Adagrad, Adam]
+Optimizer = SGD | Adagrad | Adam
 
 
 class Description(NamedTuple):

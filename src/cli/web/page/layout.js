@@ -84,7 +84,7 @@ export function positionOf(layout, address) {
     rest = Math.floor(rest / 256);
     for (let side = 16; rest > 0; side *= 4, rest = Math.floor(rest / 16)) {
         x += (rest % 4) * side;
-        y += (rest % 16 >> 2) * side;
+        y += ((rest % 16) >> 2) * side;
     }
     return [
         node_x + (number % layout.columns) * layout.side + x,
