@@ -172,16 +172,27 @@ double element_get(const struct element_type *type, const uint8_t *element)
 
 /* ---- text ---- */
 
-/** Parses a decimal number, and rounds it to a floating-point type. A bfloat16 is shown as the same float32. */
-static long double parse_real(const struct element_type *type, const char *text)
+long double element_round(const struct element_type *type, long double value)
 {
     if (type->number != NUMBER_FLOAT16)
-        return type->bytes <= 4 ? strtof(text, NULL) : type->bytes == 8 ? strtod(text, NULL) : strtold(text, NULL);
+        return type->bytes <= 4 ? (float)value : type->bytes == 8 ? (double)value : value;
     int exponent;
-    const double value = strtod(text, NULL);
-    (void)frexp(value, &exponent);
+    (void)frexpl(value, &exponent);
     exponent = exponent - 11 > -24 ? exponent - 11 : -24; /* that of the last bit */
-    return ldexp(nearbyint(ldexp(value, -exponent)), exponent);
+    return ldexpl(nearbyintl(ldexpl(value, -exponent)), exponent);
+}
+
+long double element_scientific_from(const struct element_type *type)
+{
+    return type->number == NUMBER_FLOAT16 ? 1e3L : type->bytes <= 4 ? 1e6L : 1e16L;
+}
+
+/** Parses a decimal number, and rounds it to a floating-point type. */
+static long double parse_real(const struct element_type *type, const char *text)
+{
+    if (type->number == NUMBER_FLOAT16)
+        return element_round(type, strtod(text, NULL));
+    return type->bytes <= 4 ? strtof(text, NULL) : type->bytes == 8 ? strtod(text, NULL) : strtold(text, NULL);
 }
 
 int element_format_shortest(const struct element_type *type, long double value, char text[ELEMENT_REAL_BYTES])
@@ -206,7 +217,7 @@ static void print_real(FILE *out, const struct element_type *type, long double v
     }
     const int count = element_format_shortest(type, value, text) + 1;
     const int exponent = (int)strtol(strchr(text, 'e') + 1, NULL, 10);
-    if (value != 0 && (value < 1e-4L || value >= 1e16L)) {
+    if (value != 0 && (value < 1e-4L || value >= element_scientific_from(type))) {
         fputs(text, out);
         return;
     }

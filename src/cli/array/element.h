@@ -41,6 +41,12 @@ long double element_get_exact(const struct element_type *type, const uint8_t *el
 /** Like element_get_exact(), but faster, and rounded. Rounding never gives 0 or an infinity. */
 double element_get(const struct element_type *type, const uint8_t *element);
 
+/** Rounds a value to a floating-point type. Here and in all texts, a bfloat16 counts as a float32. */
+long double element_round(const struct element_type *type, long double value);
+
+/** Returns the magnitude from which NumPy prints a scalar of a floating-point type with an exponent. */
+long double element_scientific_from(const struct element_type *type);
+
 /** Formats a finite value like "%e", with the fewest digits that identify it in a floating-point type. Returns the
  *  number of digits after the point. */
 int element_format_shortest(const struct element_type *type, long double value, char text[ELEMENT_REAL_BYTES]);

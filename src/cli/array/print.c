@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Follows numpy/core/arrayprint.py: all values of a field get the same notation and width. */
+/* Follows numpy/_core/arrayprint.py of NumPy 2.3 and later: all values of a field get the same notation and width. */
 #include "cli/array/print.h"
 
 #include <math.h>
@@ -43,10 +43,11 @@ static int max_int(int a, int b)
 
 /* ---- values ---- */
 
-static bool is_scientific(const struct real_format *format)
+static bool is_scientific(const struct element_type *type, const struct real_format *format)
 {
-    return format->largest > 0 &&
-           (format->largest >= 1e8L || (double)format->smallest < 1e-4 || format->largest / format->smallest > 1000);
+    return format->largest > 0 && (format->largest >= fminl(1e8L, element_scientific_from(type)) ||
+                                   format->smallest < element_round(type, 1e-4) ||
+                                   element_round(type, format->largest / format->smallest) > 1000);
 }
 
 /** Formats a finite value with as few digits as it needs, and at most PRECISION after the point. Cuts off the exponent,
@@ -55,9 +56,9 @@ static const char *format_digits(const struct element_type *type, const struct r
                                  char text[ELEMENT_REAL_BYTES])
 {
     int digits = element_format_shortest(type, value, text);
-    if (!is_scientific(format))
+    if (!is_scientific(type, format))
         digits = max_int(0, digits - (int)strtol(strchr(text, 'e') + 1, NULL, 10));
-    snprintf(text, ELEMENT_REAL_BYTES, is_scientific(format) ? "%+#.*Le" : "%+#.*Lf",
+    snprintf(text, ELEMENT_REAL_BYTES, is_scientific(type, format) ? "%+#.*Le" : "%+#.*Lf",
              digits < PRECISION ? digits : PRECISION, value);
     char *end = text + strcspn(text, "e");
     const char *exponent = *end ? end + 1 : "";
@@ -72,7 +73,7 @@ static void print_real(FILE *out, const struct element_type *type, const struct 
 {
     char text[ELEMENT_REAL_BYTES];
     const char *suffix = is_imaginary ? "j" : "";
-    const int right = format->right + (is_scientific(format) ? format->exponent + 2 : 0);
+    const int right = format->right + (is_scientific(type, format) ? format->exponent + 2 : 0);
     const int special = format->has_special ? 3 + (is_imaginary || format->has_negative_infinity) : 0;
     const int left = max_int(format->left, special - right - 1);
     if (!isfinite(value)) {
@@ -80,14 +81,14 @@ static void print_real(FILE *out, const struct element_type *type, const struct 
         fprintf(out, "%*s%s", left + right + 1, text + (text[0] == '+' && !is_imaginary), suffix);
         return;
     }
-    if (is_scientific(format))
+    if (is_scientific(type, format))
         snprintf(text, sizeof text, "%+#.*Le", format->right, value);
     else
         (void)format_digits(type, format, value, text);
     const char *start = text + (text[0] == '+' && !is_imaginary), *point = strchr(text, '.');
     const int mantissa = (int)strcspn(start, "e");
     fprintf(out, "%*s%.*s", left - (int)(point - start), "", mantissa, start);
-    if (is_scientific(format))
+    if (is_scientific(type, format))
         fprintf(out, "e%c%0*ld%s", start[mantissa + 1], format->exponent, strtol(start + mantissa + 2, NULL, 10),
                 suffix);
     else
