@@ -568,7 +568,8 @@ class Advice(DevCase):
         dev = self.start("--nodes", 3, "--size", "4MiB", "--copies", 2, "--data", self.directory / "data")
         with start("--json", "--connect", dev.ready["url"], "top") as top:
             try:
-                wait_until(lambda: json.loads(top.stdout.readline())["grid"], what="a survey of all processes")
+                for _ in range(3):  # it opens the connections for its probes after the first survey
+                    wait_until(lambda: json.loads(top.stdout.readline())["grid"], what="a survey of all processes")
                 findings = json.loads(dev.call("--json", "doctor").stdout)
             finally:
                 top.terminate()
