@@ -78,6 +78,7 @@ const struct command *const cli_commands[] = {
     &command_log_status,
     &command_log_drop,
     &command_table_list,
+    &command_table_show,
     &command_table_save,
     &command_table_load,
     &command_table_drop,

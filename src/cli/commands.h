@@ -21,7 +21,7 @@ extern const struct command command_status, command_read, command_write, command
     command_limiter_allow, command_limiter_peek, command_limiter_reset,
     command_jobs_schedule, command_jobs_work, command_jobs_get, command_jobs_cancel, command_jobs_failed, command_jobs_remove,
     command_jobs_clear, command_dict_drop, command_limiter_drop, command_jobs_drop, command_log_drop,
-    command_table_list, command_table_save, command_table_load, command_table_drop,
+    command_table_list, command_table_show, command_table_save, command_table_load, command_table_drop,
     command_log_append, command_log_read, command_log_list, command_log_status, command_web, command_dev, command_run_service;
 
 #endif

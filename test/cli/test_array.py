@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""mcomp array show, and the same values in the API of mcomp web, compared with NumPy."""
+"""mcomp array show and table show, and the same values in the API of mcomp web, compared with NumPy."""
 
 import json
 import os
@@ -97,7 +97,7 @@ def tally(mask: np.ndarray) -> tuple[int, list[int] | None]:
     return int(mask.sum()), [int(i) for i in np.unravel_index(mask.argmax(), mask.shape)] if mask.any() else None
 
 
-class Arrays(unittest.TestCase):
+class ShowCase(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.grid = cls.enterClassContext(Grid(nodes=2, segment_size="16MiB", snapd=True))
@@ -108,14 +108,7 @@ class Arrays(unittest.TestCase):
         for region in json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]:
             self.grid.mcomp("region", "drop", region["name"], check=False)
 
-    def load(self, array, name="a"):
-        self.grid.mcomp("region", "drop", name, check=False)
-        load_array(self.grid, name, array)
-
-    def show(self, *arguments):
-        return self.grid.mcomp("array", "show", *arguments).stdout.decode()
-
-    def check_statistics(self, found: dict, values: np.ndarray) -> None:
+    def check_statistics(self, found: dict, values: np.ndarray, ids: np.ndarray | None = None) -> None:
         kind = values.dtype.kind
         self.assertEqual(found["shape"], list(values.shape))
         if kind in "SUV":
@@ -128,7 +121,9 @@ class Arrays(unittest.TestCase):
         masks |= {"infinities": ~is_finite & ~is_nan} if kind in "fc" else {}
         masks |= {"zero_rows": is_zero.reshape(len(values), -1).all(axis=1)} if values[0].size > 1 else {}
         for name, mask in masks.items():
-            self.assertEqual((found[name]["count"], found[name]["first"]), tally(mask), name)
+            count, first = tally(mask)
+            first = [str(ids[first[0]]), *first[1:]] if first and ids is not None else first
+            self.assertEqual((found[name]["count"], found[name]["first"]), (count, first), name)
         finite = np.abs(values[is_finite]) if kind == "c" else values[is_finite]
         for name, function in (("minimum", np.min), ("maximum", np.max)):
             if finite.size == 0:
@@ -165,6 +160,15 @@ class Arrays(unittest.TestCase):
             counts, _ = np.histogram(table[is_finite], found["histogram"]["edges"])
             self.assertEqual(found["histogram"]["counts"], counts.tolist())
             self.assertEqual(counts.sum(), is_finite.sum())
+
+
+class Arrays(ShowCase):
+    def load(self, array, name="a"):
+        self.grid.mcomp("region", "drop", name, check=False)
+        load_array(self.grid, name, array)
+
+    def show(self, *arguments):
+        return self.grid.mcomp("array", "show", *arguments).stdout.decode()
 
     def check_summary(self, array: np.ndarray, *options: str) -> dict:
         summary = json.loads(self.show("--json", "a", *options))
@@ -237,6 +241,13 @@ class Arrays(unittest.TestCase):
         self.assertIn("mean        1.0\n", self.show("a"))
         self.assertLess(count_sent_bytes() - before, 30000 * 128 * 4 // 4)
 
+    def test_the_notation_changes_where_numpy_changes_it(self):
+        for dtype in ("f2", "f4", "f8"):
+            array = np.array([[999, 999], [1e3, 1e3], [1e6, 1e6], [1e-4, 1e-4], [0.01, 10], [0.3, 300]], dtype)
+            self.load(array)
+            self.assertEqual([self.show(f"a[{row}]") for row in range(6)], [f"{row}\n" for row in array])
+            self.assertEqual(json.loads(self.show("--json", "a[:]"))["elements"], to_texts(array))
+
     def test_bfloat16(self):
         self.grid.mcomp("region", "create", "brain", "--type", "<V2", "--shape", "3")
         self.grid.mcomp("write", "brain", "--hex", "c03f 0080 c07f")
@@ -286,7 +297,106 @@ class Arrays(unittest.TestCase):
             self.assertIn(text, json.loads(done.stdout)["error"]["text"])
 
 
+class Tables(ShowCase):
+    def setUp(self):
+        self.client = self.enterContext(mcomp.Grid(self.grid.config, timeout=PATIENCE_S))
+
+    def show(self, *arguments):
+        return self.grid.mcomp("table", "show", *arguments).stdout.decode()
+
+    def check_table(self, name: str, ids: np.ndarray, rows: np.ndarray, snapshot: str | None = None) -> None:
+        """Compares the command and the page with the rows of the sorted ids."""
+        options = ["-s", snapshot] if snapshot else []
+        source = {"name": f"dict/{name}", "table": 1} | ({"at": snapshot} if snapshot else {})
+        summary = json.loads(self.show("--json", name, *options))
+        self.assertEqual((summary["name"], summary["nodes"]), (name, [0, 1]))
+        self.check_statistics(summary["fields"][0], rows, ids)
+        (found,) = self.web.json("summary", **source)["fields"]
+        self.check_statistics(found, rows, ids)
+        self.check_picture(found, rows)
+        for row, text in found["picture"]["row_ids"].items():
+            self.assertEqual(text, str(ids[int(row)]))
+        for row in (0, len(ids) // 2, len(ids) - 1):
+            index = json.dumps(ids[row].item())
+            self.assertEqual(self.show(f"{name}[{index}]", *options), f"{rows[row]}\n")
+            page = self.web.json("elements", index=f"{index}, -2", **source)["rows"]
+            self.assertEqual([one["index"] for one in page], to_texts(ids[row : row + 16]))
+            self.assertEqual([one["cells"] for one in page], to_texts(rows[row : row + 16, -2:]))
+        self.assertEqual(self.show(f"{name}[:, :2]", *options).split("\n", 1)[1], f"{rows[:, :2]}\n")
+
+    def test_tables_are_shown_by_id_now_and_in_the_past(self):
+        rng, tables = np.random.default_rng(SEED), []
+        texts = np.array(["7", "a", "a b", "a, b[0]", 'a"', "ab", "z:", "é", "🚀"])
+        for name, ids, width, options in (
+            ("signed", np.arange(-15000, 15000) * 2**40, 64, {}),
+            ("wide", np.array([0, 5, 2**63, 2**64 - 1], "u8"), 1500, {"ids": "uint64", "optimizer": mcomp.Adam()}),
+            ("köln users", np.sort(texts), 3, {"ids": str, "dtype": "float16"}),
+            ("brain", np.arange(40), 2100, {"dtype": "bfloat16"}),
+        ):
+            table, rows = self.client.table(name, width, **options), rng.standard_normal((len(ids), width), "f4")
+            rows[len(ids) // 3 : len(ids) // 2] = rows[0, 1] = 0
+            table[ids] = rows
+            tables.append((table, name, ids, table[ids]))
+        snapshot = json.loads(self.grid.mcomp("--json", "snapshot", "now").stdout)["file"]
+        for table, name, ids, rows in tables:
+            with self.subTest(name):
+                self.check_table(name, ids, rows)
+                table.drop()
+                self.check_table(name, ids, rows, snapshot)
+
+    def test_ranges_and_missing_ids(self):
+        table = self.client.table("t", 2)
+        self.client.dict("d")["key"] = 1
+        self.assertIn("shape       (0, 2)\n", self.show("t"))
+        self.assertNotIn("picture", self.web.json("summary", name="dict/t", table=1)["fields"][0])
+        self.assertEqual(self.web.json("elements", name="dict/t", table=1)["problem"], "no row is stored")
+        table[np.arange(0, 200000, 100)] = np.arange(4000).reshape(-1, 2)
+        self.assertRegex(self.show("t"), r"zeros +1, the first at \[0, 0\]\n")
+        self.assertEqual(self.show("t[50:300, 1]"), "ids [100 200]\n[3. 5.]\n")
+        self.assertRegex(self.show("t[1:]"), r"^ids \[100 200 300 \.\.\. 199700 199800 199900\]\n")
+        found = json.loads(self.show("--json", "t[:101]"))
+        self.assertEqual((found["row_ids"], found["elements"]), (["0", "100"], [["0.0", "1.0"], ["2.0", "3.0"]]))
+        page = self.web.json("elements", name="dict/t", table=1, index="149,950")
+        self.assertEqual(page["row_ids"], {"1484": "148400", "1500": "150000", "1516": "151600"})
+        self.grid.mcomp("snapshot", "now")
+        for options in ([], ["-s", "newest"]):
+            for argument, text in (
+                ("t[1]", "no row with this id"),
+                ("t[ana]", "id of type int64"),
+                ("t[9223372036854775808]", "id of type int64"),
+                ("t[0, 2]", "from 0 to 1"),
+                ("d", "table" if options else "dictionary"),
+                ("nothing", "no table"),
+            ):
+                done = self.grid.mcomp("--json", "table", "show", argument, *options, check=False)
+                self.assertEqual(done.returncode, 1, argument)
+                self.assertIn(text, json.loads(done.stdout)["error"]["text"])
+
+
 class Memory(unittest.TestCase):
+    def summarize(self, grid: Grid, kind: str, *options: str) -> str:
+        """Returns the summary of `a`, and checks the command's peak memory."""
+        # A child inherits the peak of the process that forks it, so a small one must do that.
+        script = "import os, sys; print(os.wait4(os.spawnv(os.P_NOWAIT, sys.argv[1], sys.argv[1:]), 0)[2].ru_maxrss)"
+        command = [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, kind, "show", "a", *options]
+        output = subprocess.check_output([sys.executable, "-c", script, *command], text=True)
+        peak_kib = int(output.split()[-1])
+        print(kind, "show", *options, f"took {peak_kib} KiB")
+        if not sanitized():
+            self.assertLess(peak_kib, 64 << 10)
+        return output
+
+    @case.only_in_full_runs
+    def test_a_table_of_1_gib_needs_little_memory(self):
+        with Grid(nodes=2, segment_size="2GiB", snapd=True) as grid:
+            with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+                table = client.table("a", 128)
+                for ids in np.arange(1 << 21).reshape(64, -1):
+                    table[ids] = np.ones((len(ids), 128), "f4")
+            grid.mcomp("snapshot", "now")
+            for options in ([], ["-s", "newest"]):  # the table has been split many times
+                self.assertIn("shape       (2097152, 128)\n", self.summarize(grid, "table", *options))
+
     def test_a_large_array_of_nans_needs_little_memory(self):
         """1 GiB in a full run. No node can reduce such an array, so the command reads all of it."""
         mebibytes = 96 if case.is_short_run() else 1024
@@ -295,15 +405,8 @@ class Memory(unittest.TestCase):
                 array = client.create_region("a", shape=(mebibytes * 2048, 128), dtype="f4").array()
                 for row in range(0, len(array), 32768):
                     array[row : row + 32768] = np.nan
-            # A child inherits the peak of the process that forks it, so a small one must do that.
-            script = (
-                "import os, sys; print(os.wait4(os.spawnv(os.P_NOWAIT, sys.argv[1], sys.argv[1:]), 0)[2].ru_maxrss)"
-            )
-            command = [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, "array", "show", "a"]
-            output = subprocess.check_output([sys.executable, "-c", script, *command], text=True)
+            output = self.summarize(grid, "array")
         self.assertIn(f"NaNs        {mebibytes << 18}, the first at [0, 0]\n", output)
-        if not sanitized():
-            self.assertLess(int(output.split()[-1]), 64 << 10)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@
 #include "cli/data/array_region.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
+#include "cli/table/id_index.h"
 #include "core/regions/format.h"
 
 /* ---- opening ---- */
@@ -74,15 +75,17 @@ static bool add_fields(struct array *array, const struct npy_field *node, struct
     return is_added;
 }
 
-static enum mcomp_status open_array(struct array *array, struct mcomp *grid, const char *name, struct err *err)
+/** Sets the type and the fields from array->info. */
+static enum mcomp_status load_type(struct array *array, struct mcomp *grid, struct err *err)
 {
     const struct mcomp_region_info *info = &array->info;
-    if (find_region(array, grid, name, err) != MCOMP_OK)
-        return err->code;
     array->element_bytes = region_type_bytes(info->type);
     if (array->element_bytes == 0)
-        return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "region %s has no type and shape, so it is no array: 'mcomp read' prints its bytes", info->name);
+        return err_set(err, MCOMP_FAILED_PRECONDITION, "region %s has no type and shape, so it is no array: %s",
+                       info->name,
+                       strncmp(info->name, REGION_DICT_PREFIX, strlen(REGION_DICT_PREFIX)) == 0
+                           ? "use 'mcomp table show' or 'mcomp dict list'"
+                           : "'mcomp read' prints its bytes");
     array->elements = info->bytes / array->element_bytes;
     if (strncmp(info->type, NPY_RECORD_PREFIX, 2) == 0) {
         if (load_record_type(array, grid, err) != MCOMP_OK)
@@ -105,14 +108,36 @@ enum mcomp_status array_open(struct array *array, struct mcomp *grid, const char
                              struct err *err)
 {
     *array = (struct array){.timeout_ms = timeout_ms, .node_bytes = mcomp_segment_size(grid)};
-    return open_array(array, grid, name, err);
+    return find_region(array, grid, name, err) == MCOMP_OK ? load_type(array, grid, err) : err->code;
 }
 
 enum mcomp_status array_open_in_snapshot(struct array *array, struct snapshot_reader *reader, const char *name,
                                          struct err *err)
 {
     *array = (struct array){.reader = reader, .node_bytes = snapshot_reader_header(reader)->segment_size};
-    return open_array(array, NULL, name, err);
+    return find_region(array, NULL, name, err) == MCOMP_OK ? load_type(array, NULL, err) : err->code;
+}
+
+enum mcomp_status array_open_table(struct array *array, struct mcomp *grid, struct snapshot_reader *reader,
+                                   const char *region, const char *index, uint32_t timeout_ms, struct err *err)
+{
+    struct table_rows *rows = malloc(sizeof *rows);
+    struct id_index ids;
+    *array = (struct array){.table = rows};
+    if (!rows)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    if (table_rows_open(rows, grid, reader, region, timeout_ms, err) != MCOMP_OK ||
+        id_index_parse(&rows->format, index ? index : "", &ids, err) != MCOMP_OK ||
+        table_rows_list(rows, ids.is_range ? NULL : &(struct table_id){ids.first.data, ids.first.bytes}, err) !=
+            MCOMP_OK)
+        return err->code;
+    array->node_bytes = rows->format.width * sizeof(float);
+    array->info = (struct mcomp_region_info){.type = "<f4",
+                                             .dimensions = 2,
+                                             .shape = {rows->count, rows->format.width},
+                                             .bytes = rows->count * array->node_bytes};
+    snprintf(array->info.name, sizeof array->info.name, "%s", region);
+    return load_type(array, NULL, err);
 }
 
 void array_close(struct array *array)
@@ -123,11 +148,42 @@ void array_close(struct array *array)
     free(array->tree);
     free(array->record_text);
     mcomp_region_close(array->region);
+    if (array->table)
+        table_rows_close(array->table);
+    free(array->table);
+}
+
+/* ---- reading ---- */
+
+enum mcomp_status array_parse_index(const struct array *array, const char *text, struct slice slices[INDEX_AXES_MAX],
+                                    struct err *err)
+{
+    struct id_index index;
+    if (!array->table)
+        return index_parse(text, array->info.shape, array->info.dimensions, slices, err);
+    if (id_index_parse(&array->table->format, text, &index, err) != MCOMP_OK)
+        return err->code;
+    slices[0] = id_index_find_rows(&index, array->table);
+    slices[1] = index.columns;
+    return MCOMP_OK;
+}
+
+static enum mcomp_status read_in_row(const struct array *array, uint64_t offset, uint64_t bytes, void *to,
+                                     struct err *err)
+{
+    float weights[TABLE_WIDTH_MAX];
+    MC_ASSERT(offset % array->node_bytes + bytes <= array->node_bytes);
+    if (table_rows_read(array->table, offset / array->node_bytes, weights, err) != MCOMP_OK)
+        return err->code;
+    memcpy(to, (const uint8_t *)weights + offset % array->node_bytes, bytes);
+    return MCOMP_OK;
 }
 
 enum mcomp_status array_read(const struct array *array, uint64_t offset, uint64_t bytes, void *to, struct err *err)
 {
     struct mcomp_error error;
+    if (array->table)
+        return read_in_row(array, offset, bytes, to, err);
     if (array->reader)
         return snapshot_reader_read(array->reader, array->info.address + offset, bytes, to, err);
     if (mcomp_region_read(array->region, offset, to, bytes, array->timeout_ms, &error) != MCOMP_OK)
@@ -172,8 +228,24 @@ json_t *array_value_name_json(const struct array_field *field, uint64_t number)
     return json_sprintf("%s[%s]", field->name, array_format_index(field->shape, field->dimensions, number, index));
 }
 
+static json_t *describe_table(const struct array *array)
+{
+    const struct table_rows *rows = array->table;
+    json_t *nodes = json_array();
+    for (uint32_t node = 0; node < GRID_NODES_MAX; node++)
+        if (rows->is_on_node[node])
+            json_array_append_new(nodes, json_integer(node));
+    return json_pack("{s:o, s:s, s:s, s:[I, I], s:I, s:o}", "name",
+                     output_json_text(NAME_SHOWN(array->info.name) + strlen(REGION_DICT_PREFIX)), "type",
+                     table_weight_type_name(&rows->format), "ids", table_id_type_name(&rows->format), "shape",
+                     (json_int_t)rows->count, (json_int_t)rows->format.width, "length",
+                     (json_int_t)array->elements * table_float_bytes(&rows->format), "nodes", nodes);
+}
+
 json_t *array_describe(const struct array *array)
 {
+    if (array->table)
+        return describe_table(array);
     const struct mcomp_region_info *info = &array->info;
     char name[ELEMENT_NAME_BYTES];
     json_t *shape = json_array(), *nodes = json_array();

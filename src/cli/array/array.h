@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** An array that is open for inspection, in a grid or in a snapshot. Only one thread may use it at a time. */
+/** An array that is open for inspection, in a grid or in a snapshot. Only one thread may use it at a time.
+ *
+ *  A table is inspected as a matrix of float32, which has its stored rows in the order of their ids. */
 #ifndef CLI_ARRAY_ARRAY_H
 #define CLI_ARRAY_ARRAY_H
 
 #include "cli/array/element.h"
+#include "cli/array/index.h"
 #include "cli/data/npy_header.h"
+#include "cli/table/table_rows.h"
 #include "storage/snapshot/file.h"
 
 #define ARRAY_FIELD_DIMENSIONS_MAX 24u
@@ -28,9 +32,10 @@ struct array {
     struct npy_field *tree;    /* owned; the element's type */
     struct array_field *field; /* owned */
     size_t fields;
-    uint64_t values; /* in an element, over all fields */
-    uint64_t node_bytes;
-    struct mcomp_region *region;    /* owned; NULL in a snapshot */
+    uint64_t values;     /* in an element, over all fields */
+    uint64_t node_bytes; /* A read that crosses no multiple of this address needs one node. For a table, a row's size */
+    struct table_rows *table;       /* owned; NULL unless this is a table */
+    struct mcomp_region *region;    /* owned; NULL in a snapshot, and for a table */
     struct snapshot_reader *reader; /* borrowed; NULL in a grid */
     uint32_t timeout_ms;
 };
@@ -42,9 +47,20 @@ MUST_CHECK enum mcomp_status array_open(struct array *array, struct mcomp *grid,
                                         struct err *err);
 MUST_CHECK enum mcomp_status array_open_in_snapshot(struct array *array, struct snapshot_reader *reader,
                                                     const char *name, struct err *err);
+/** Opens a table as table_rows_open() does, and lists its rows. If `index` is not NULL and names one id, lists only
+ * that row. The caller calls array_close() in any case. Errors: also those of id_index_parse() and table_rows_list().
+ */
+MUST_CHECK enum mcomp_status array_open_table(struct array *array, struct mcomp *grid, struct snapshot_reader *reader,
+                                              const char *region, const char *index, uint32_t timeout_ms,
+                                              struct err *err);
 void array_close(struct array *array);
 
-/** Reads `bytes` bytes at an offset in the array. Errors: those of mcomp_region_read() or snapshot_reader_read(). */
+/** Sets a slice for each axis: with index_parse(), or for a table with id_index_parse(). Errors: INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status array_parse_index(const struct array *array, const char *text,
+                                               struct slice slices[INDEX_AXES_MAX], struct err *err);
+
+/** Reads `bytes` bytes at an offset in the array. In a table, they must be within one row.
+ *  Errors: those of mcomp_region_read(), snapshot_reader_read() or table_rows_read(). */
 MUST_CHECK enum mcomp_status array_read(const struct array *array, uint64_t offset, uint64_t bytes, void *to,
                                         struct err *err);
 
@@ -52,6 +68,12 @@ MUST_CHECK enum mcomp_status array_read(const struct array *array, uint64_t offs
 static inline uint64_t array_rows(const struct array *array)
 {
     return array->info.dimensions ? array->info.shape[0] : 1;
+}
+
+/** Returns the number of elements in a row. */
+static inline uint64_t array_row_elements(const struct array *array)
+{
+    return array->table ? array->table->format.width : array->elements / array_rows(array);
 }
 
 /** Returns the number of elements to read at a time. */
@@ -79,7 +101,8 @@ json_t *array_index_json(const uint64_t *shape, uint32_t dimensions, uint64_t po
 /** Returns the name of a field's value, such as "pts.x[2]", or NULL if out of memory. */
 json_t *array_value_name_json(const struct array_field *field, uint64_t number);
 
-/** Returns {"name", "type", "shape", "length", "nodes"}, or NULL if out of memory. */
+/** Returns {"name", "type", "shape", "length", "nodes"}, or NULL if out of memory. A table also has "ids", their type.
+ *  Its "type" and "length" are those of the stored weights. */
 json_t *array_describe(const struct array *array);
 
 #endif

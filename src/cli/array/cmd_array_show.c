@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp array show: prints an array's summary, or some of its elements. */
+/** mcomp array show and table show: print a summary, or some elements. */
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/array/print.h"
 #include "cli/array/summary.h"
@@ -10,6 +11,7 @@
 #include "cli/name_argument.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/snapshot_argument.h"
+#include "core/regions/format.h"
 
 #define LABEL "%-12s"
 
@@ -33,11 +35,36 @@ static const struct arg_spec operands[] = {
      .help = "name of the array, with an optional index as in NumPy"},
 };
 
+static const struct arg_spec table_operands[] = {
+    {.name = "NAME[INDEX]",
+     .kind = ARG_TEXT,
+     .offset = offsetof(struct show_settings, selection),
+     .help = "name of the table, with an optional id and columns"},
+};
+
+/** What to show. */
+struct show_request {
+    const char *region; /* its stored name */
+    const char *index;  /* "" for the summary */
+    bool is_table;
+};
+
 /* ---- the summary ---- */
 
-static void print_numbers(const json_t *list)
+/** Prints an id as an index has it. */
+static void print_id(const struct array *array, const json_t *id)
 {
-    for (size_t i = 0; i < json_array_size(list); i++)
+    char *quoted = array->table->format.id_type == TABLE_TEXT ? json_dumps(id, JSON_ENCODE_ANY) : NULL;
+    const char *text = quoted ? quoted : json_string_value(id);
+    if (text)
+        (void)output_put_escaped(stdout, text, strlen(text), OUTPUT_LINES);
+    free(quoted);
+}
+
+/** Prints the items from `first` on. */
+static void print_numbers(const json_t *list, size_t first)
+{
+    for (size_t i = first; i < json_array_size(list); i++)
         printf("%s%" JSON_INTEGER_FORMAT, i ? ", " : "", json_integer_value(json_array_get(list, i)));
 }
 
@@ -53,29 +80,31 @@ static void print_text(const char *label, const json_t *text, const char *remark
 static void print_shape(const json_t *shape)
 {
     printf(LABEL "(", "shape");
-    print_numbers(shape);
+    print_numbers(shape, 0);
     puts(json_array_size(shape) == 1 ? ",)" : ")");
 }
 
 /** Prints a count and the first index, if the field has them. Returns the count. */
-static json_int_t print_tally(const char *label, const json_t *tally)
+static json_int_t print_tally(const struct array *array, const char *label, const json_t *tally)
 {
     const json_int_t count = json_integer_value(json_object_get(tally, "count"));
     if (!tally)
         return 0;
     printf(LABEL "%" JSON_INTEGER_FORMAT "%s", label, count, count ? ", the first at [" : "");
-    print_numbers(json_object_get(tally, "first"));
+    if (count && array->table)
+        print_id(array, json_array_get(json_object_get(tally, "first"), 0));
+    print_numbers(json_object_get(tally, "first"), array->table != NULL);
     puts(count ? "]" : "");
     return count;
 }
 
-static void print_field(const json_t *json, const struct element_type *type)
+static void print_field(const struct array *array, const json_t *json, const struct element_type *type)
 {
     const bool is_time = type->kind == 'm' || type->kind == 'M';
-    json_int_t special = print_tally(is_time ? "NaTs" : "NaNs", json_object_get(json, "nans"));
-    special += print_tally("infinities", json_object_get(json, "infinities"));
-    (void)print_tally("zeros", json_object_get(json, "zeros"));
-    (void)print_tally("zero rows", json_object_get(json, "zero_rows"));
+    json_int_t special = print_tally(array, is_time ? "NaTs" : "NaNs", json_object_get(json, "nans"));
+    special += print_tally(array, "infinities", json_object_get(json, "infinities"));
+    (void)print_tally(array, "zeros", json_object_get(json, "zeros"));
+    (void)print_tally(array, "zero rows", json_object_get(json, "zero_rows"));
     const char *remark = special ? " (of the finite values)" : "";
     if (type->kind == 'c')
         remark = special ? " (of the finite absolute values)" : " (of the absolute values)";
@@ -89,9 +118,11 @@ static void print_summary(const struct array *array, const json_t *json)
     char size[OUTPUT_BYTES_BYTES];
     print_text("name", json_object_get(json, "name"), "");
     print_text("type", json_object_get(json, "type"), "");
+    print_text("ids", json_object_get(json, "ids"), "");
     print_shape(json_object_get(json, "shape"));
-    printf(LABEL "%s\n" LABEL, "size", output_bytes(array->info.bytes, size), "nodes");
-    print_numbers(json_object_get(json, "nodes"));
+    printf(LABEL "%s\n" LABEL, "size",
+           output_bytes((uint64_t)json_integer_value(json_object_get(json, "length")), size), "nodes");
+    print_numbers(json_object_get(json, "nodes"), 0);
     putchar('\n');
     for (size_t i = 0; i < array->fields; i++) {
         const json_t *field = json_array_get(json_object_get(json, "fields"), i);
@@ -101,7 +132,7 @@ static void print_summary(const struct array *array, const json_t *json)
             print_text("type", json_object_get(field, "type"), "");
             print_shape(json_object_get(field, "shape"));
         }
-        print_field(field, &array->field[i].type);
+        print_field(array, field, &array->field[i].type);
     }
 }
 
@@ -115,11 +146,36 @@ static enum mcomp_status show_summary(const struct cli *cli, const struct array 
 
 /* ---- elements ---- */
 
+/** Prints the ids of the rows that selection_print() shows for a range of ids. */
+static void print_row_ids(const struct array *array, const struct selection *selection)
+{
+    const uint64_t hidden = selection->shape[0] - selection->shown[0];
+    fputs("ids [", stdout);
+    for (uint64_t i = 0; i < selection->shown[0]; i++) {
+        json_t *id =
+            table_rows_id_json(array->table, selection->rows.start + i + (i < SELECTION_EDGE_ITEMS ? 0 : hidden));
+        fputs(hidden && i == SELECTION_EDGE_ITEMS ? " ... " : i ? " " : "", stdout);
+        print_id(array, id);
+        json_decref(id);
+    }
+    puts("]");
+}
+
+static json_t *list_row_ids(const struct array *array, const struct selection *selection)
+{
+    json_t *ids = json_array();
+    for (uint64_t i = 0; i < selection->rows.count; i++)
+        json_array_append_new(ids, table_rows_id_json(array->table, selection->rows.start + i));
+    return ids;
+}
+
 static enum mcomp_status show_elements(const struct cli *cli, const struct array *array, const char *index,
                                        json_t **json, struct err *err)
 {
     struct selection selection;
     enum mcomp_status status = selection_read(array, index, !cli->json, &selection, err);
+    if (status == MCOMP_OK && !cli->json && array->table && !selection.rows.is_integer)
+        print_row_ids(array, &selection);
     if (status == MCOMP_OK && cli->json) {
         json_t *shape = json_array(), *about = array_describe(array);
         for (uint32_t axis = 0; axis < selection.dimensions; axis++)
@@ -128,6 +184,8 @@ static enum mcomp_status show_elements(const struct cli *cli, const struct array
             json_pack("{s:O, s:O, s:o, s:o}", "name", json_object_get(about, "name"), "type",
                       json_object_get(about, "type"), "shape", shape, "elements", selection_json(array, &selection));
         json_decref(about);
+        if (array->table)
+            json_object_set_new(*json, "row_ids", list_row_ids(array, &selection));
     } else if (status == MCOMP_OK && !selection_print(stdout, array, &selection)) {
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     }
@@ -154,22 +212,25 @@ static json_t *widen_numbers(json_t *json)
     return json_incref(json);
 }
 
-/** Shows an array in `reader`, or else in `grid`. Sets *json for --json. */
+/** Shows an array or table in `reader`, or else in `grid`. Sets *json for --json. */
 static enum mcomp_status show(const struct cli *cli, struct mcomp *grid, struct snapshot_reader *reader,
-                              const char *name, const char *index, json_t **json, struct err *err)
+                              const struct show_request *request, json_t **json, struct err *err)
 {
+    const char *name = request->region, *index = request->index;
     struct array array;
-    enum mcomp_status status = reader ? array_open_in_snapshot(&array, reader, name, err)
-                                      : array_open(&array, grid, name, cli_timeout_ms(cli), err);
+    enum mcomp_status status = request->is_table
+                                   ? array_open_table(&array, grid, reader, name, index, cli_timeout_ms(cli), err)
+                               : reader ? array_open_in_snapshot(&array, reader, name, err)
+                                        : array_open(&array, grid, name, cli_timeout_ms(cli), err);
     if (status == MCOMP_OK)
         status = index[0] ? show_elements(cli, &array, index, json, err) : show_summary(cli, &array, json, err);
     array_close(&array);
     return status;
 }
 
-static enum cli_exit open_and_show(const struct cli *cli, const char *snapshot, const char *name, const char *index)
+static enum cli_exit open_and_show(const struct cli *cli, const char *snapshot, const struct show_request *request)
 {
-    const struct snapshot_part part = {.location.region = name, .length = ARG_ALL, .whole_structure = true};
+    const struct snapshot_part part = {.location.region = request->region, .length = ARG_ALL, .whole_structure = true};
     struct snapshot_argument argument = {.fd = -1};
     struct snapshot_reader *reader = NULL;
     struct mcomp *grid = NULL;
@@ -181,7 +242,7 @@ static enum cli_exit open_and_show(const struct cli *cli, const char *snapshot, 
                                                                    : CLI_FAILED;
     if (code != CLI_DONE)
         return code;
-    if (show(cli, grid, reader, name, index, &json, &err) != MCOMP_OK)
+    if (show(cli, grid, reader, request, &json, &err) != MCOMP_OK)
         code = snapshot ? snapshot_argument_fail(cli, &argument, &err) : cli_fail_err(cli, &err);
     else if (cli->json)
         code = cli_json_done(cli, output_json(widen_numbers(json)));
@@ -192,20 +253,40 @@ static enum cli_exit open_and_show(const struct cli *cli, const char *snapshot, 
     return code;
 }
 
-static enum cli_exit run(const struct cli *cli, const void *opaque)
+/** Returns the bracket that starts an index, or NULL. An id in quotes may contain more brackets. */
+static char *find_index(char *text, bool is_table)
 {
-    const struct show_settings *settings = opaque;
-    char *name = strdup(settings->selection);
-    if (!name)
+    char *bracket = strchr(text, '[');
+    while (bracket && !(is_table && (bracket[1] == '"' || bracket[1] == '\'')) && strchr(bracket + 1, '['))
+        bracket = strchr(bracket + 1, '[');
+    return bracket;
+}
+
+static enum cli_exit run(const struct cli *cli, const struct show_settings *settings, bool is_table)
+{
+    char *name, stored[MCOMP_REGION_NAME_BYTES];
+    if (asprintf(&name, "%s%s", is_table ? REGION_DICT_PREFIX : "", settings->selection) < 0)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    char *bracket = strrchr(name, '['), *end = name + strlen(name);
+    char *bracket = find_index(name, is_table), *end = name + strlen(name);
     const bool has_index = bracket && end[-1] == ']';
     if (has_index)
         *bracket = end[-1] = '\0';
-    const enum cli_exit code =
-        open_and_show(cli, settings->snapshot, name_argument_encode(name), has_index ? bracket + 1 : "");
+    const struct show_request request = {name_argument_encode(name), has_index ? bracket + 1 : "", is_table};
+    const enum cli_exit code = is_table && !name_encode(name, stored)
+                                   ? cli_quit(cli, CLI_USAGE, "that is not a name for a table: " NAME_RULE_TEXT)
+                                   : open_and_show(cli, settings->snapshot, &request);
     free(name);
     return code;
+}
+
+static enum cli_exit run_for_array(const struct cli *cli, const void *settings)
+{
+    return run(cli, settings, false);
+}
+
+static enum cli_exit run_for_table(const struct cli *cli, const void *settings)
+{
+    return run(cli, settings, true);
 }
 
 const struct command command_array_show = {
@@ -220,6 +301,21 @@ const struct command command_array_show = {
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct show_settings),
-    .run = run,
+    .run = run_for_array,
+    .without_grid = true,
+};
+
+const struct command command_table_show = {
+    .name = "table show",
+    .summary = "print a table's summary or weights",
+    .description = "Print the summary of the stored rows of table NAME, as 'mcomp array show' does.\n"
+                   "With an INDEX, print the weights of an id, or of a range of integer ids.",
+    .examples = "  mcomp table show users\n"
+                "  mcomp table show 'users[7]'\n"
+                "  mcomp table show 'users[10:15, :4]'",
+    .options = ARG_TABLE(options),
+    .operands = ARG_TABLE(table_operands),
+    .settings_bytes = sizeof(struct show_settings),
+    .run = run_for_table,
     .without_grid = true,
 };

@@ -46,14 +46,14 @@ static uint64_t divide_up(uint64_t a, uint64_t b)
 
 static void tally_add(struct tally *tally, uint64_t first, uint64_t count)
 {
-    tally->first = tally->count ? tally->first : first;
+    tally->first = tally->count ? min_u64(tally->first, first) : first;
     tally->count += count;
 }
 
 bool scan_prepare(struct field_statistics *statistics, const struct array *array, const struct array_field *field,
                   bool has_picture)
 {
-    const uint64_t rows = array_rows(array), columns = array->elements / rows * field->count;
+    const uint64_t rows = array->elements ? array_rows(array) : 1, columns = array_row_elements(array) * field->count;
     *statistics = (struct field_statistics){.field = field,
                                             .columns = columns,
                                             .cell_rows = divide_up(rows, has_picture ? SCAN_BANDS_MAX : 1),
@@ -80,7 +80,7 @@ static enum mcomp_status scanner_open(struct scanner *scanner, const struct arra
     const struct element_type *type = &array->field->type;
     *scanner =
         (struct scanner){.array = array,
-                         .row_elements = array->elements / array_rows(array),
+                         .row_elements = array_row_elements(array),
                          .asks_nodes = array->region && !array->record_text && type->number && !type->is_big_endian,
                          .buffer = malloc(min_u64(array_block_elements(array), array->elements) * array->element_bytes),
                          .lanes = malloc(sizeof *scanner->lanes),
@@ -172,10 +172,11 @@ static inline const uint8_t *next_value(struct cursor *cursor)
     return value;
 }
 
-static void add_values(const struct scanner *scanner, struct block block, struct field_statistics *statistics)
+static void add_values(const struct array *array, const void *data, struct block block,
+                       struct field_statistics *statistics)
 {
     const struct array_field *field = statistics->field;
-    struct cursor cursor = {field, scanner->buffer, scanner->array->element_bytes, 0};
+    struct cursor cursor = {field, data, array->element_bytes, 0};
     const uint64_t end = (block.first + block.count) * field->count, columns = statistics->columns;
     const bool is_rounded = field->type.bytes >= 8 && field->type.number != NUMBER_FLOAT64;
     double low = (double)statistics->minimum, high = (double)statistics->maximum;
@@ -209,6 +210,21 @@ static void add_values(const struct scanner *scanner, struct block block, struct
         }
         advance_row(statistics, row_end, statistics->zeros.count - zeros < row_end - start);
     }
+}
+
+/** What a pass over a table's rows adds them to. */
+struct table_pass {
+    const struct array *array;
+    struct field_statistics *statistics;
+    struct histogram *histogram;
+};
+
+/** Implements table_row_visitor. */
+static void add_row(void *arg, size_t row, const float *weights)
+{
+    const struct table_pass *pass = arg;
+    const uint64_t width = array_row_elements(pass->array);
+    add_values(pass->array, weights, (struct block){row * width, width}, pass->statistics);
 }
 
 /* ---- statistics that a node computes ---- */
@@ -340,6 +356,9 @@ enum mcomp_status scan_statistics(const struct array *array, struct field_statis
 {
     struct scanner scanner;
     bool has_numbers = false;
+    if (array->table)
+        return table_rows_visit(array->table, add_row, &(struct table_pass){.array = array, .statistics = statistics},
+                                err);
     for (size_t i = 0; i < array->fields; i++)
         has_numbers |= element_is_numeric(&array->field[i].type);
     if (!has_numbers)
@@ -355,7 +374,7 @@ enum mcomp_status scan_statistics(const struct array *array, struct field_statis
         status = read_block(&scanner, block);
         for (size_t i = 0; i < array->fields && status == MCOMP_OK; i++)
             if (element_is_numeric(&array->field[i].type))
-                add_values(&scanner, block, &statistics[i]);
+                add_values(array, scanner.buffer, block, &statistics[i]);
     }
     scanner_close(&scanner);
     return status;
@@ -363,13 +382,13 @@ enum mcomp_status scan_statistics(const struct array *array, struct field_statis
 
 /* ---- histograms ---- */
 
-static void count_values(const struct scanner *scanner, struct block block, const struct array_field *field,
-                         struct histogram *histogram)
+static void count_values(const struct array *array, const void *data, uint64_t elements,
+                         const struct array_field *field, struct histogram *histogram)
 {
-    struct cursor cursor = {field, scanner->buffer, scanner->array->element_bytes, 0};
+    struct cursor cursor = {field, data, array->element_bytes, 0};
     const double *edge = histogram->edge, low = edge[0], high = edge[histogram->bins];
     const double scale = histogram->bins / (high - low);
-    for (uint64_t i = 0; i < block.count * field->count; i++) {
+    for (uint64_t i = 0; i < elements * field->count; i++) {
         const double value = element_get(&field->type, next_value(&cursor)), guess = (value - low) * scale;
         if (!(value >= low && value <= high))
             continue;
@@ -380,6 +399,13 @@ static void count_values(const struct scanner *scanner, struct block block, cons
             bin++;
         histogram->count[bin]++;
     }
+}
+
+/** Implements table_row_visitor. */
+static void count_row(void *arg, size_t row UNUSED, const float *weights)
+{
+    const struct table_pass *pass = arg;
+    count_values(pass->array, weights, array_row_elements(pass->array), pass->array->field, pass->histogram);
 }
 
 static enum mcomp_status count_on_node(struct scanner *scanner, struct block block, struct histogram *histogram)
@@ -401,6 +427,9 @@ enum mcomp_status scan_histogram(const struct array *array, const struct array_f
                                  struct histogram *histogram, struct err *err)
 {
     struct scanner scanner;
+    if (array->table)
+        return table_rows_visit(array->table, count_row, &(struct table_pass){.array = array, .histogram = histogram},
+                                err);
     enum mcomp_status status = scanner_open(&scanner, array, err);
     scanner.row_elements = 1; /* rows do not matter here */
     for (uint64_t first = 0; first < array->elements && status == MCOMP_OK;) {
@@ -408,7 +437,7 @@ enum mcomp_status scan_histogram(const struct array *array, const struct array_f
         first += block.count;
         status = scanner.asks_nodes ? count_on_node(&scanner, block, histogram) : MCOMP_UNIMPLEMENTED;
         if (status == MCOMP_UNIMPLEMENTED && (status = read_block(&scanner, block)) == MCOMP_OK)
-            count_values(&scanner, block, field, histogram);
+            count_values(array, scanner.buffer, block.count, field, histogram);
     }
     scanner_close(&scanner);
     return status;

@@ -4,8 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/array/index.h"
-
 #define ABRIDGE_ABOVE 1000u /* NumPy's default threshold, in elements */
 #define VALUES_MAX 1000000u
 #define BYTES_MAX (64u << 20)
@@ -58,11 +56,14 @@ static enum mcomp_status gather(const struct array *array, const struct slice *s
 enum mcomp_status selection_read(const struct array *array, const char *index, bool may_abridge,
                                  struct selection *selection, struct err *err)
 {
-    struct slice slices[INDEX_AXES_MAX];
+    struct slice slices[INDEX_AXES_MAX] = {0};
     uint64_t shown[INDEX_AXES_MAX], selected = 1;
     *selection = (struct selection){.count = 1};
-    if (index_parse(index, array->info.shape, array->info.dimensions, slices, err) != MCOMP_OK)
+    if (array_parse_index(array, index, slices, err) != MCOMP_OK)
         return err->code;
+    selection->rows = slices[0];
+    if (slices[0].is_integer && slices[0].count == 0)
+        return err_set(err, MCOMP_NOT_FOUND, "no row with this id is stored, so programs get its initial weights");
     for (uint32_t axis = 0; axis < array->info.dimensions; axis++)
         selected *= slices[axis].count;
     for (uint32_t axis = 0; axis < array->info.dimensions; axis++) {
@@ -77,7 +78,8 @@ enum mcomp_status selection_read(const struct array *array, const char *index, b
     if (selection->count * array->values > VALUES_MAX || selection->count * array->element_bytes > BYTES_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "the index selects more than 1,000,000 values or 64 MiB: select fewer, or write the array to a "
-                       "file with 'mcomp save --npy'");
+                       "file with '%s'",
+                       array->table ? "mcomp table save" : "mcomp save --npy");
     return gather(array, slices, shown, selection, err);
 }
 

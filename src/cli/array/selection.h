@@ -13,12 +13,14 @@ struct selection {
     /* Number of indices that were read. If it is less than the shape, they are the first and last SELECTION_EDGE_ITEMS.
      */
     uint64_t shown[MCOMP_REGION_DIMENSIONS_MAX];
-    uint64_t count; /* the product of `shown` */
-    uint8_t *data;  /* the elements in C order; the caller frees them in any case */
+    uint64_t count;    /* the product of `shown` */
+    struct slice rows; /* of the array's first axis, if it has one */
+    uint8_t *data;     /* the elements in C order; the caller frees them in any case */
 };
 
 /** Reads array[index]. With `may_abridge`, reads only the corners of a large selection, which NumPy would print.
- *  Errors: those of index_parse() and array_read(); INVALID_ARGUMENT if the selection is too large. */
+ *  Errors: those of array_parse_index() and array_read(); INVALID_ARGUMENT if the selection is too large; NOT_FOUND
+ *  if it names an id whose row is not stored. */
 MUST_CHECK enum mcomp_status selection_read(const struct array *array, const char *index, bool may_abridge,
                                             struct selection *selection, struct err *err);
 

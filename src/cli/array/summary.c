@@ -16,10 +16,13 @@ static void tally_merge(struct tally *total, struct tally part)
     total->count += part.count;
 }
 
-static json_t *tally_json(struct tally tally, const uint64_t *shape, uint32_t dimensions)
+static json_t *tally_json(const struct array *array, struct tally tally, const uint64_t *shape, uint32_t dimensions)
 {
-    return json_pack("{s:I, s:o}", "count", (json_int_t)tally.count, "first",
-                     tally.count ? array_index_json(shape, dimensions, tally.first) : json_null());
+    json_t *first = tally.count ? array_index_json(shape, dimensions, tally.first) : json_null();
+    if (tally.count && array->table)
+        json_array_set_new(first, 0,
+                           table_rows_id_json(array->table, (size_t)json_integer_value(json_array_get(first, 0))));
+    return json_pack("{s:I, s:o}", "count", (json_int_t)tally.count, "first", first);
 }
 
 /** Formats a mean, without the last digits, which depend on the order of the additions. */
@@ -32,8 +35,8 @@ static json_t *mean_json(long double mean)
     return element_number_json(&float64, isfinite(rounded) ? rounded : (double)mean);
 }
 
-static void add_statistics(json_t *json, const struct field_statistics *statistics, const uint64_t *shape,
-                           uint32_t dimensions)
+static void add_statistics(json_t *json, const struct array *array, const struct field_statistics *statistics,
+                           const uint64_t *shape, uint32_t dimensions)
 {
     const struct element_type *type = &statistics->field->type;
     const bool is_time = type->kind == 'm' || type->kind == 'M', is_real = type->kind == 'f' || type->kind == 'c';
@@ -53,13 +56,13 @@ static void add_statistics(json_t *json, const struct field_statistics *statisti
     const bool has_mean = finite && !is_time && isfinite(sum); /* the sum may have overflowed */
     json_object_set_new(json, "mean", has_mean ? mean_json(sum / finite) : json_null());
     if (is_real || is_time)
-        json_object_set_new(json, "nans", tally_json(nans, shape, dimensions));
+        json_object_set_new(json, "nans", tally_json(array, nans, shape, dimensions));
     if (is_real)
-        json_object_set_new(json, "infinities", tally_json(infinities, shape, dimensions));
-    json_object_set_new(json, "zeros", tally_json(statistics->zeros, shape, dimensions));
+        json_object_set_new(json, "infinities", tally_json(array, infinities, shape, dimensions));
+    json_object_set_new(json, "zeros", tally_json(array, statistics->zeros, shape, dimensions));
     if (statistics->columns > 1)
         json_object_set_new(json, "zero_rows",
-                            tally_json(zero_rows, shape, dimensions > statistics->field->dimensions));
+                            tally_json(array, zero_rows, shape, dimensions > statistics->field->dimensions));
 }
 
 static json_t *field_json(const struct array *array, const struct field_statistics *statistics)
@@ -77,7 +80,7 @@ static json_t *field_json(const struct array *array, const struct field_statisti
         json_pack("{s:s, s:s, s:I, s:o}", "field", field->name, "type", element_type_name(&field->type, name), "column",
                   (json_int_t)field->column, "shape", lengths);
     if (element_is_numeric(&field->type))
-        add_statistics(json, statistics, shape, dimensions);
+        add_statistics(json, array, statistics, shape, dimensions);
     return json;
 }
 
@@ -130,6 +133,18 @@ static json_t *picture_json(const struct array *array, const struct field_statis
                      scale_json(type, high), "marks", marks, "bands", bands);
 }
 
+/** Returns the "row_ids" of a table's picture. */
+static json_t *row_ids_json(const struct table_rows *table, const struct field_statistics *statistics)
+{
+    json_t *ids = json_object();
+    for (uint64_t band = 0; band < statistics->bands; band++) {
+        table_rows_add_id(table, band * statistics->cell_rows, ids);
+        if (statistics->zero_rows[band].count)
+            table_rows_add_id(table, statistics->zero_rows[band].first, ids);
+    }
+    return ids;
+}
+
 /** Divides the range of the finite values into bins of equal width. With integers, each bin has as many of them. */
 static void choose_bins(const struct field_statistics *statistics, struct histogram *histogram)
 {
@@ -176,9 +191,12 @@ static enum mcomp_status add_fields(json_t *list, const struct array *array, siz
     for (size_t i = 0; i < array->fields; i++)
         if (json_array_append_new(list, field_json(array, &statistics[i])) != 0)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    if (pictured >= array->fields || !element_is_numeric(&array->field[pictured].type))
+    if (pictured >= array->fields || array->elements == 0 || !element_is_numeric(&array->field[pictured].type))
         return MCOMP_OK;
-    json_object_set_new(json_array_get(list, pictured), "picture", picture_json(array, &statistics[pictured]));
+    json_t *picture = picture_json(array, &statistics[pictured]);
+    if (array->table)
+        json_object_set_new(picture, "row_ids", row_ids_json(array->table, statistics));
+    json_object_set_new(json_array_get(list, pictured), "picture", picture);
     return add_histogram(json_array_get(list, pictured), array, &statistics[pictured], err);
 }
 

@@ -2,7 +2,7 @@
 /** Statistics of a whole array, for `mcomp array show` and the page.
  *
  *  The array is scanned block by block, in constant memory, and not at one instant. A block's node does the arithmetic
- *  if it can, and if the block has no NaN or infinity. Other blocks are read. */
+ *  if it can, and if the block has no NaN or infinity. Other blocks are read, and so are all rows of a table. */
 #ifndef CLI_ARRAY_SUMMARY_H
 #define CLI_ARRAY_SUMMARY_H
 
@@ -27,6 +27,9 @@
  *  The picture has the first axis as rows, and all others as columns. "shades" has each cell's mean in C order, from 0
  *  for "low" to SUMMARY_SHADE_MAX for "high", or -1 if no value is finite. "marks" has [cell, NaNs, infinities,
  * position of the first] for each cell that has any. "bands" has [row of cells, zero rows, the first] likewise.
+ *
+ *  In a table, each INDEX starts with an id, as a string. The picture also has "row_ids", which maps the first row and
+ *  the first zero row of each band to their ids.
  *
  *  The caller releases *json. Errors: those of array_read(). */
 MUST_CHECK enum mcomp_status array_summarize(const struct array *array, size_t pictured, json_t **json,

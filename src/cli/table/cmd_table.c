@@ -7,13 +7,12 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
+#include "cli/table/table_rows.h"
 #include "client/regions/remote.h"
 #include "client/table/table.h"
 
 /* ---- list ---- */
 
-static const char *const id_types[] = {"", "int64", "uint64", "str"};
-static const char *const weight_types[] = {"", "float32", "float16", "bfloat16"};
 static const char *const optimizers[] = {"none", "sgd", "adagrad", "rowwise-adagrad", "adam"};
 
 static const struct table_column columns[] = {{"NAME", false, 0}, {"ROWS", true, 0},  {"WIDTH", true, 0},
@@ -25,7 +24,7 @@ static json_t *describe_as_json(const char *name, const struct table_format *for
 {
     return json_pack("{s:o, s:o, s:i, s:s, s:s, s:s, s:f, s:f, s:[f, f], s:f, s:o, s:o}", "name",
                      output_json_text(name), "rows", output_json_number(state->entries), "width", (int)format->width,
-                     "ids", id_types[format->id_type], "dtype", weight_types[format->weight_type], "optimizer",
+                     "ids", table_id_type_name(format), "dtype", table_weight_type_name(format), "optimizer",
                      optimizers[format->optimizer], "lr", format->learning_rate, "eps", format->epsilon, "betas",
                      format->beta1, format->beta2, "scale", format->scale, "seed", output_json_number(format->seed),
                      "used_bytes", output_json_number(state->used_bytes));
@@ -39,8 +38,8 @@ static bool add_line(struct table *lines, const char *name, const struct table_f
         return false;
     snprintf(cells[1].text, TABLE_CELL_BYTES, "%" PRIu64, state->entries);
     snprintf(cells[2].text, TABLE_CELL_BYTES, "%" PRIu32, format->width);
-    snprintf(cells[3].text, TABLE_CELL_BYTES, "%s", id_types[format->id_type]);
-    snprintf(cells[4].text, TABLE_CELL_BYTES, "%s", weight_types[format->weight_type]);
+    snprintf(cells[3].text, TABLE_CELL_BYTES, "%s", table_id_type_name(format));
+    snprintf(cells[4].text, TABLE_CELL_BYTES, "%s", table_weight_type_name(format));
     snprintf(cells[5].text, TABLE_CELL_BYTES, "%s", optimizers[format->optimizer]);
     units_format_bytes(state->used_bytes, cells[6].text);
     return true;

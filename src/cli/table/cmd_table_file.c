@@ -211,8 +211,8 @@ static enum cli_exit run_save(const struct cli *cli, struct mcomp *grid, const v
 const struct command command_table_save = {
     .name = "table save",
     .summary = "write a table's ids and weights to .npy files",
-    .description = "Write the ids of table NAME to the file IDS, and their weights to ROWS in the same\n"
-                   "order. The optimizer's state is left out: a snapshot has it.",
+    .description = "Write the ids of table NAME to the file IDS, and their weights to ROWS in the\n"
+                   "same order. The optimizer's state is left out: a snapshot has it.",
     .examples = "  mcomp table save users ids.npy rows.npy",
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct settings),
@@ -410,8 +410,8 @@ static enum cli_exit run_load(const struct cli *cli, struct mcomp *grid, const v
 const struct command command_table_load = {
     .name = "table load",
     .summary = "set a table's weights from .npy files",
-    .description = "Set the weights of the ids in the file IDS to the rows in ROWS. Other rows, and the\n"
-                   "optimizer's state, stay. A missing table is created without an optimizer.",
+    .description = "Set the weights of the ids in the file IDS to the rows in ROWS. Other rows, and\n"
+                   "the optimizer's state, stay. A missing table is created without an optimizer.",
     .examples = "  mcomp table load users ids.npy rows.npy",
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct settings),

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/random.h"
 #include "cli/web/contents/array_diff.h"
+#include "cli/web/contents/table_diff.h"
 
 #define TICKET_NS UINT64_C(60000000000)
 
@@ -22,7 +23,8 @@ static const struct {
 } endpoints[] = {{"/api/changes", NULL},
                  {"/api/places", details_diff_bytes},
                  {"/api/keys", details_diff_keys},
-                 {"/api/array-changes", array_diff}};
+                 {"/api/array-changes", array_diff},
+                 {"/api/table-changes", table_diff}};
 
 static size_t find_endpoint(const char *path)
 {

@@ -9,6 +9,7 @@ struct web_query {
     /** Returns the value of a parameter, or NULL if it is absent. */
     const char *(*get_parameter)(void *arg, const char *name);
     void *arg;
+    const char *snapshot; /* path of the file with the past state that is being read, or NULL */
 };
 
 /** Returns the value of a parameter, or NULL if it is absent. */

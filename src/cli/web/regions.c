@@ -82,8 +82,9 @@ static void print_region(FILE *out, const struct mcomp_region_info *region, cons
         fputs("]", out);
     }
     if (structure->kind != STRUCTURE_NONE)
-        fprintf(out, ",\"structure\":{\"kind\":\"%s\",\"entries\":%" PRIu64 ",\"damaged\":%s}", kinds[structure->kind],
-                structure->entries, structure->is_damaged ? "true" : "false");
+        fprintf(out, ",\"structure\":{\"kind\":\"%s\",\"entries\":%" PRIu64 ",\"damaged\":%s}",
+                structure->is_table ? "table" : kinds[structure->kind], structure->entries,
+                structure->is_damaged ? "true" : "false");
     fputs("}", out);
 }
 

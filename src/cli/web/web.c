@@ -391,8 +391,8 @@ static enum MHD_Result handle_comparison(struct web *web, struct MHD_Connection 
 {
     json_t *json = NULL;
     struct err err;
-    enum mcomp_status code = handle_comparison_request(&web->comparisons, path,
-                                                       &(struct web_query){lookup_parameter, connection}, &json, &err);
+    enum mcomp_status code = handle_comparison_request(
+        &web->comparisons, path, &(struct web_query){lookup_parameter, connection, NULL}, &json, &err);
     return send_result(connection, code, json, &err);
 }
 
@@ -415,8 +415,8 @@ static enum MHD_Result handle_reader(struct web *web, struct MHD_Connection *con
     struct err err;
     enum mcomp_status code = acquire_past_state(web, connection, &moment, &err);
     if (code == MCOMP_OK)
-        code = read(moment ? moment->grid : web->options.grid, &(struct web_query){lookup_parameter, connection}, &json,
-                    &err);
+        code = read(moment ? moment->grid : web->options.grid,
+                    &(struct web_query){lookup_parameter, connection, moment ? moment->path : NULL}, &json, &err);
     if (moment)
         past_state_release(&web->moments, moment);
     return send_result(connection, code, json, &err);
@@ -426,7 +426,7 @@ static enum MHD_Result handle_reader(struct web *web, struct MHD_Connection *con
 static enum MHD_Result handle_failed_jobs(struct web *web, struct MHD_Connection *connection, bool changes,
                                           bool removes)
 {
-    const struct web_query query = {lookup_parameter, connection};
+    const struct web_query query = {lookup_parameter, connection, NULL};
     json_t *json = NULL;
     struct err err;
     enum mcomp_status code = changes

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Arrays on the page of `mcomp web`, and the view in the address bar."""
+"""Arrays and tables on the page of `mcomp web`, and the view in the address bar."""
 
 import os
 import signal
@@ -12,8 +12,10 @@ from lib import case
 from lib.grid import Grid
 from lib.names import NamesGrid
 from lib.page import SharedBrowserCase, load_array
+from lib.python_client import mcomp
 from lib.replicated import HOME, ReplicatedGrid
 from lib.snapshots import take
+from lib.waiting import PATIENCE_S
 
 FIRST_CELLS = "[...document.querySelectorAll('.elements td')].slice(0, 2).map((cell) => cell.textContent).join('|')"
 # Returns the centre of the heat map's pixels with a colour, on the screen, and their share of all pixels.
@@ -28,6 +30,7 @@ FIND_COLOUR = """((colour) => {
         if (colour.every((value, n) => data[4 * i + n] === value)) [x, y, count] = [x + i %% width, y + i / width, count + 1];
     return [box.left + x / count / width * box.width, box.top + y / count / height * box.height, count / width / height];
 })(%s)"""
+REQUESTS = "performance.getEntriesByType('resource').filter(({name}) => name.includes('api/%s')).length"
 RED, ORANGE = [255, 23, 68], [255, 157, 46]
 
 
@@ -68,9 +71,8 @@ class Arrays(SharedBrowserCase):
         self.wait_for_element(150023, str(weights[150023, 77]))
         self.press(page, "Next columns ›")
         self.wait_for_element(150023, str(weights[150023, 85]))
-        requests = "performance.getEntriesByType('resource').filter(({name}) => name.includes('api/%s')).length"
-        page.wait(f"{requests % 'elements'} > {page.run(requests % 'elements')}", "a refresh")
-        self.assertEqual(page.run(requests % "summary"), 1, "no timer starts a scan")
+        page.wait(f"{REQUESTS % 'elements'} > {page.run(REQUESTS % 'elements')}", "a refresh")
+        self.assertEqual(page.run(REQUESTS % "summary"), 1, "no timer starts a scan")
 
         page.run("history.back()")
         self.wait_for_element(150023, str(weights[150023, 77]))
@@ -88,6 +90,51 @@ class Arrays(SharedBrowserCase):
         page.open(self.web.address)
         self.wait_for_element(150007, "nan")
         self.assertEqual(page.run("location.href"), link)
+
+    def test_a_table_is_shown_by_id(self):
+        grid, weights = (
+            self.enterContext(Grid(nodes=2, segment_size="16MiB", snapd=True)),
+            np.nan_to_num(create_weights(2000)),
+        )
+        ids = [f"user, {row:04}" for row in range(2000)]
+        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        users = client.table("users", 128, ids=str)
+        users[ids] = weights
+        take(grid)
+        page = self.open(grid)
+        self.open_region(page, "dict/users")
+        self.see(page, "table, ", "of 128 × float32", 'first at ["user, 0400"]')
+        page.click(*page.run(FIND_COLOUR % ORANGE)[:2])
+        page.wait(f"/^user, 04..[|]0.0$/.test({FIRST_CELLS})", "a zero row")
+        self.search(page, 'dict/users["user, 1000", 5]')
+        self.wait_for_element(ids[1000], weights[1000, 5].astype(str))
+        self.press(page, "↓ Next rows")
+        self.wait_for_element(ids[1016], weights[1016, 5].astype(str))
+        users[ids] = -weights
+        self.press(page, "Load again")
+        self.wait_for_element(ids[1016], (-weights[1016, 5]).astype(str))
+        loads = page.run(REQUESTS % "elements")
+        page.wait(f"{REQUESTS % 'regions'} > {page.run(REQUESTS % 'regions')} + 1", "two refreshes")
+        self.assertEqual(page.run(REQUESTS % "elements"), loads, "no timer lists the ids")
+        self.search(page, "@newest")
+        page.wait("location.hash.includes('.mcsnap')")
+        page.run("window.is_old = true, location.reload()")
+        page.wait("!window.is_old")
+        self.wait_for_element(ids[1016], weights[1016, 5].astype(str))
+
+        weights[3, 5] = 7
+        users[ids] = weights
+        users[["a"]] = weights[:1]
+        del users[ids[4:6]]
+        take(grid)
+        self.wait_for_snapshots(page, 2)
+        page.run("document.getElementById('compare').click()")
+        self.press(page, "dict/users")
+        self.see(page, "Rows: 1 changed, 1 new, 2 gone; 1,997 the same.")
+        self.assertEqual(
+            [(row[0], row[2]) for row in self.cells(page, "What differs")],
+            [('["a"]', "stored"), ('["user, 0003", 5]', "7.0"), ('["user, 0004"]', "–"), ('["user, 0005"]', "–")],
+        )
 
     def test_a_comparison_names_elements_and_has_a_link(self):
         grid, weights = self.enterContext(Grid(segment_size="4MiB", snapd=True)), np.ones((1000, 16), "f4")
@@ -114,14 +161,25 @@ class Arrays(SharedBrowserCase):
     def test_with_tls_and_a_user_with_names(self):
         self.enterContext(unittest.mock.patch.dict(os.environ))
         grid = self.enterContext(
-            NamesGrid({"ml": 'names = "ml:*"  read_names = "weights"  quota = "1MiB"'}, nodes=2, segment_size="4MiB")
+            NamesGrid(
+                {"ml": 'names = "ml:*"  read_names = "weights"  quota = "8MiB"'},
+                nodes=2,
+                segment_size="4MiB",
+                snapd=True,
+            )
         )
         load_array(grid, "weights", create_weights(10000))
         load_array(grid, "payroll", np.ones(3))
+        with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+            client.table("salaries", 1)[[7]] = client.table("ml:users", 1)[[7]] = [[1.0]]
+        take(grid)
         self.open(grid, environment=grid.credentials("ml"))
         self.find_the_nan("weights", 10000)
         for path in ("summary", "elements"):
             self.assertNotIn(b"1.0", self.web.ask(f"/api/{path}?name=payroll")[1])
+            self.assertIn(b'"1.0"', self.web.get(path, name="dict/ml:users", table=1))
+            for at in ("", "&at=newest"):
+                self.assertNotIn(b'"1.0"', self.web.ask(f"/api/{path}?name=dict/salaries&table=1{at}")[1])
 
     def test_with_two_copies_and_a_hung_node(self):
         grid = self.enterContext(ReplicatedGrid(segment_size="4MiB"))

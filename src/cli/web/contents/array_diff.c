@@ -110,7 +110,7 @@ static enum mcomp_status add_differences(struct differ *differ, const struct cha
 {
     const uint64_t elements =
         differ->before.elements < differ->after.elements ? differ->before.elements : differ->after.elements;
-    differ->row_elements = differ->after.elements / array_rows(&differ->after);
+    differ->row_elements = array_row_elements(&differ->after);
     differ->ranges = json_array();
     differ->values = json_array();
     const enum mcomp_status status = compare_elements(differ, changes, elements, err);

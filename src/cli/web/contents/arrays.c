@@ -6,10 +6,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/array/index.h"
 #include "cli/array/summary.h"
 #include "cli/output/output.h"
+#include "core/regions/format.h"
 
 #define SUMMARY_TIMEOUT_MS 10000u
 #define PAGE_TIMEOUT_MS 1000u /* a node that takes longer is skipped */
@@ -18,22 +20,36 @@
 #define VALUE_BYTES_MAX 1024u /* bytes of a string that are read */
 #define TEXT_BYTES_MAX 200u
 #define WINDOW_BYTES 8192u
-#define INDEX_BYTES 256u
+#define INDEX_BYTES 8192u /* holds any id with escapes */
 
 typedef enum mcomp_status array_handler(struct array *array, const struct web_query *query, json_t **json,
                                         struct err *err);
 
+/** Opens a table. A served snapshot cannot read one, so a past state's file is opened as *reader instead. */
+static enum mcomp_status open_table(struct array *array, struct mcomp *grid, const struct web_query *query,
+                                    const char *name, struct snapshot_reader **reader, struct err *err)
+{
+    char stored[MCOMP_REGION_NAME_BYTES];
+    if (!name_encode(name, stored))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "name: " NAME_RULE_TEXT);
+    if (query->snapshot && snapshot_reader_open(reader, query->snapshot, err) != MCOMP_OK)
+        return err_wrap(err, MCOMP_UNAVAILABLE, "the snapshot cannot be read");
+    return array_open_table(array, grid, *reader, stored, NULL, SUMMARY_TIMEOUT_MS, err);
+}
+
 static enum mcomp_status handle_array(struct mcomp *grid, const struct web_query *query, array_handler *handler,
                                       json_t **json, struct err *err)
 {
-    struct array array;
+    struct array array = {0};
+    struct snapshot_reader *reader = NULL;
     const char *name = query_require(query, "name", err);
     if (!name)
         return err->code;
-    enum mcomp_status status = array_open(&array, grid, name, SUMMARY_TIMEOUT_MS, err);
+    enum mcomp_status status = query_get(query, "table") ? open_table(&array, grid, query, name, &reader, err)
+                                                         : array_open(&array, grid, name, SUMMARY_TIMEOUT_MS, err);
     if (status == MCOMP_OK)
         status = handler(&array, query, json, err);
-    if (status == MCOMP_OK)
+    if (status == MCOMP_OK && !array.table)
         json_object_set_new(*json, "id", output_json_value(array.info.id));
     if (status == MCOMP_NOT_FOUND || (array.info.name[0] && !array.info.type[0])) {
         json_decref(*json);
@@ -41,6 +57,7 @@ static enum mcomp_status handle_array(struct mcomp *grid, const struct web_query
         status = MCOMP_OK;
     }
     array_close(&array);
+    snapshot_reader_close(reader);
     return status;
 }
 
@@ -90,6 +107,17 @@ static void clean_index(const char *text, bool joins_digits, char index[INDEX_BY
     index[used] = '\0';
 }
 
+static enum mcomp_status parse_start(const struct element_page *page, const char *index, struct slice *slices,
+                                     struct err *err)
+{
+    const struct array *array = page->array;
+    if (!array->record_text && array_parse_index(array, index, slices, err) != MCOMP_OK)
+        return err->code;
+    if (array->table)
+        slices[0].count = array_rows(array) - slices[0].start;
+    return array->record_text ? index_parse(index, page->shape, array->info.dimensions + 1, slices, err) : MCOMP_OK;
+}
+
 /** Sets where the page starts. An index that NumPy would refuse may have separators in its numbers. */
 static enum mcomp_status find_start(struct element_page *page, const char *text, struct err *err)
 {
@@ -97,11 +125,13 @@ static enum mcomp_status find_start(struct element_page *page, const char *text,
     struct slice slices[INDEX_AXES_MAX] = {0};
     char index[INDEX_BYTES];
     clean_index(text, false, index);
-    if (index_parse(index, page->shape, dimensions, slices, err) != MCOMP_OK) {
+    if (parse_start(page, index, slices, err) != MCOMP_OK) {
         clean_index(text, true, index);
-        if (index_parse(index, page->shape, dimensions, slices, err) != MCOMP_OK)
+        if (parse_start(page, index, slices, err) != MCOMP_OK)
             return err->code;
     }
+    if (page->array->table && slices[0].count == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "no row%s is stored", index[0] ? " with this or a greater id" : "");
     for (uint32_t axis = 0; axis < dimensions; axis++)
         if (slices[axis].count == 0)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the slice of axis %" PRIu32 " is empty", axis);
@@ -164,10 +194,21 @@ static json_t *read_rows(struct element_page *page)
         json_t *cells = json_array();
         for (uint64_t i = 0; i < page->columns; i++)
             json_array_append_new(cells, read_cell(page, row, &page->shown[i]));
-        json_array_append_new(rows, json_pack("{s:s, s:o}", "index",
-                                              array_format_index(page->shape, page->axes, row, index), "cells", cells));
+        json_t *label = page->array->table ? table_rows_id_json(page->array->table, row)
+                                           : json_string(array_format_index(page->shape, page->axes, row, index));
+        json_array_append_new(rows, json_pack("{s:o, s:o}", "index", label, "cells", cells));
     }
     return rows;
+}
+
+static void add_row_ids(const struct table_rows *table, uint64_t row, json_t *json)
+{
+    json_t *ids = json_object();
+    table_rows_add_id(table, row < PAGE_ROWS ? 0 : row - PAGE_ROWS, ids);
+    table_rows_add_id(table, row, ids);
+    if (row + PAGE_ROWS < table->count)
+        table_rows_add_id(table, row + PAGE_ROWS, ids);
+    json_object_update_new(json, json_pack("{s:s, s:o}", "ids", table_id_type_name(&table->format), "row_ids", ids));
 }
 
 static enum mcomp_status list_elements(struct array *array, const struct web_query *query, json_t **json,
@@ -190,6 +231,8 @@ static enum mcomp_status list_elements(struct array *array, const struct web_que
         json_object_set_new(*json, "column", json_integer((json_int_t)page.column));
         json_object_set_new(*json, "headers", choose_columns(&page));
         json_object_set_new(*json, "rows", read_rows(&page));
+        if (array->table)
+            add_row_ids(array->table, page.row, *json);
         if (page.failed_node == UINT64_MAX)
             return MCOMP_OK;
     }

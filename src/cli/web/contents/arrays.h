@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** API endpoints for one array, which the parameter `name` selects.
+/** API endpoints for the array in the region `name`, or for the table in it if there is a parameter `table`.
  *
- *  Each response has the region's "id". It is {"missing": true} if there is no such array. The caller releases *json.
- *  Errors: INVALID_ARGUMENT; those of array_open() and array_read(). */
+ *  Each response for an array has the region's "id". It is {"missing": true} if there is no such array. The caller
+ * releases *json. Errors: INVALID_ARGUMENT; those of array_open() and array_read(). */
 #ifndef CLI_WEB_ARRAYS_H
 #define CLI_WEB_ARRAYS_H
 
@@ -21,7 +21,10 @@ MUST_CHECK enum mcomp_status arrays_get_summary(struct mcomp *grid, const struct
  *      "axes", "columns"  the axes that the rows run through; the number of columns
  *      "row", "column"    where the page starts
  *      "headers", "rows"  the page: [TEXT], and [{"index": TEXT, "cells": [TEXT, or null if it is unknown]}]
- *      "problem"          why the index is invalid, instead of the page; or why cells are unknown */
+ *      "problem"          why the index is invalid, instead of the page; or why cells are unknown
+ *
+ *  For a table, this lists all ids, and the page starts at the first that is not less than the index. Each "index" is
+ * an id. "ids" is their type, and "row_ids" maps the first rows of this page and its neighbours to their ids. */
 MUST_CHECK enum mcomp_status arrays_get_elements(struct mcomp *grid, const struct web_query *query, json_t **json,
                                                  struct err *err);
 

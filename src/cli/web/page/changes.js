@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-/** Shows the differences between two points in time in the panel: by region, by dictionary key, and by byte range. */
+/** Shows the differences between two points in time in the panel: by region, element, id, key or byte range. */
 import {describeArray} from "./array.js";
 import {comparisonParams, grid, fetchJson} from "./grid.js";
 import {valueCell} from "./rows.js";
@@ -13,6 +13,7 @@ import {
     hex,
     errorText,
     setText,
+    formatId,
     formatSeconds,
     escapeText,
 } from "./text.js";
@@ -168,17 +169,16 @@ async function fillRanges(parts, name, show) {
     );
 }
 
+/** Says how many entries or rows are in each state. @param {any} counts @param {(n: number) => string} format */
+const describeCounts = (counts, format) =>
+    `${["changed", "new", "gone"].map((what) => `${format(counts[what])} ${what}`).join(", ")}; ${format(counts.same)} the same`;
+
 /** Lists the changed entries of a dictionary. @param {any} parts @param {string} name */
 async function fillKeys(parts, name) {
     const {from, to} = comparisonParams(),
-        {entries, same, ...counts} = await fetchCached("keys", {from, to, name});
+        {entries, ...counts} = await fetchCached("keys", {from, to, name});
     const all = counts.changed + counts.new + counts.gone;
-    setText(
-        parts.found,
-        `${Object.entries(counts)
-            .map(([what, n]) => `${count(Number(n))} ${what}`)
-            .join(", ")}; ${count(same)} the same`,
-    );
+    setText(parts.found, describeCounts(counts, count));
     setText(parts.remark, all > entries.length ? `These are the first ${entries.length}.` : "");
     const value = (/** @type {any} */ entry, /** @type {string} */ side, /** @type {string} */ at) => {
         const {id, key, before_type, after_type} = entry,
@@ -209,6 +209,18 @@ function describeRows(ranges, rows) {
     return `In ${exact(rows)} ${rows === 1 ? "row" : "rows"}: ${list}${more ? `, and ${exact(more)} more` : ""}.`;
 }
 
+/** Fills the table of changed values. @param {any} parts @param {string[][]} rows each with an index and two values */
+function fillValues(parts, rows) {
+    fillTable(
+        parts.entries,
+        rows.length ? ["Index", ">Before", ">After"] : [],
+        rows.map((texts, i) => ({
+            key: String(i),
+            cells: texts.map((text) => ({text: escapeText(text), title: escapeText(text)})),
+        })),
+    );
+}
+
 /** Lists the changed elements of an array. Returns false if the region is no array at either moment.
  *  @param {any} parts @param {string} name */
 async function fillElements(parts, name) {
@@ -233,21 +245,47 @@ async function fillElements(parts, name) {
     );
     const listed = new Set(values.map((/** @type {any} */ value) => value.index)).size;
     setText(parts.remark, changed > listed ? `These are the first ${listed}.` : "");
-    fillTable(
-        parts.entries,
-        changed ? ["Index", ">Before", ">After"] : [],
-        values.map((/** @type {any} */ value, /** @type {number} */ i) => ({
-            key: String(i),
-            cells: [`[${value.index}] ${value.field}`.trim(), value.before, value.after].map((text) => ({
-                text: escapeText(text),
-                title: escapeText(text),
-            })),
-        })),
+    fillValues(
+        parts,
+        values.map((/** @type {any} */ value) => [`[${value.index}] ${value.field}`.trim(), value.before, value.after]),
     );
     return true;
 }
 
-/** Shows the differences in one region: by element for an array, by key if it is a dictionary at both moments, and
+/** Lists the changed weights of a table. Returns false if the region is no table at either moment.
+ *  @param {any} parts @param {string} name */
+async function fillWeights(parts, name) {
+    const {before, after, comparable, values, ...counts} = await fetchCached("table-changes", {
+        ...comparisonParams(),
+        name,
+    });
+    if (!before && !after) return false;
+    if (!comparable) {
+        const [was, is] = [before, after].map((one) =>
+            one ? `${describeArray(one.type, one.shape)}, with ids of ${one.ids}` : "no such table",
+        );
+        setText(parts.found, before && after ? "another width or type of ids" : before ? "dropped" : "created");
+        setText(parts.about, `Before: ${was}. After: ${is}.`);
+        return true;
+    }
+    setText(parts.found, "");
+    setText(parts.about, `Rows: ${describeCounts(counts, exact)}.`);
+    setText(
+        parts.remark,
+        `${values.length ? "These are the first changes of the first rows. " : ""}The optimizer's state is not compared.`,
+    );
+    fillValues(
+        parts,
+        values.map((/** @type {any} */ {id, column, ...value}) => [
+            `[${formatId(id, after.ids)}${column === undefined ? "" : `, ${column}`}]`,
+            value.before ?? "–",
+            value.after ?? "–",
+        ]),
+    );
+    return true;
+}
+
+/** Shows the differences in one region: by element for an array or table, by key if it is a dictionary at both moments, and
  *  else by byte range.
  *  @param {any} parts
  *  @param {string} name
@@ -259,11 +297,14 @@ export async function fillRegion(parts, name, dictionary, show) {
         return;
     }
     try {
-        await fillKeys(parts, dictionary);
+        if (!(await fillWeights(parts, name))) await fillKeys(parts, dictionary);
     } catch (error) {
         // the dictionary may not have existed at one of the two times
         await fillRanges(parts, name, show);
-        setText(parts.remark, `These are bytes, because the keys cannot be compared: ${errorText(error)}`);
+        setText(
+            parts.remark,
+            `These are the bytes of its first part, because the keys cannot be compared: ${errorText(error)}`,
+        );
     }
 }
 

@@ -56,10 +56,13 @@ const findRegion = (name) => grid.regions.find((region) => region.name === name)
 /** Returns a region and, if it is a split dictionary, its other parts. @param {Region} region */
 const partsOf = (region) => [region, ...grid.regions.filter(({part_of}) => part_of === region.name)];
 
+/** @param {Region} region */
+const totalBytes = (region) => partsOf(region).reduce((sum, part) => sum + part.bytes, 0);
+
 /** Describes the size and location of a region, with all its parts. @param {Region} region */
 function extentOf(region) {
     const parts = partsOf(region),
-        size = bytes(parts.reduce((sum, part) => sum + part.bytes, 0));
+        size = bytes(totalBytes(region));
     return parts.length > 1 ? `${size} in ${parts.length} parts` : `${size} at ${hex(region.at, grid.digits)}`;
 }
 
@@ -294,6 +297,12 @@ function restoreButton(name) {
         : null;
 }
 
+/** Returns the first region of the table that has this region, or undefined. @param {string} name */
+function findTable(name) {
+    const first = findRegion(baseName(name));
+    return first && partsOf(first).some((part) => part.structure?.kind === "table") ? first : undefined;
+}
+
 /** Creates the view of one region's contents. @param {string} name @param {Navigation} navigation @returns {View} */
 function createRegionView(name, navigation) {
     const caption = el("span"),
@@ -301,10 +310,14 @@ function createRegionView(name, navigation) {
         region = findRegion(name),
         structure = structureOf(region ?? {name, type: null}),
         lock = region && !structure && !region.type ? createLockView(name) : null;
-    const contents = structure
-        ? createRowsView(structure, structureName(name), caption, navigation.reload)
-        : region?.type
-          ? createArrayView(region, navigation)
+    const first = findTable(name);
+    const /** @type {import("./summary.js").Source | "" | null | undefined} */ source = first
+            ? {params: {name: first.name, table: "1"}, bytes: totalBytes(first)}
+            : region?.type && {params: {name}, bytes: region.bytes, id: region.id};
+    const contents = source
+        ? createArrayView(source, navigation)
+        : structure
+          ? createRowsView(structure, structureName(name), caption, navigation.reload)
           : lock;
     // look the region up again: it may have been dropped or moved since
     const draw = () => {
@@ -338,7 +351,10 @@ function createRegionView(name, navigation) {
         ],
         draw,
         load: contents?.load,
-        isOutdated: () => !structure && findRegion(name)?.id !== region?.id,
+        isOutdated: () =>
+            structure
+                ? Boolean(findRegion(name)?.structure) && !findTable(name) !== !first
+                : findRegion(name)?.id !== region?.id,
     };
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The pictures of an array's field: a heat map of all values, and a histogram. See src/cli/array/summary.h. */
 import {readColours} from "./colours.js";
-import {el, exact, setText, swatch, unravel} from "./text.js";
+import {el, escapeText, exact, setText, swatch, unravel} from "./text.js";
 
 const WIDTH = 1024, // of the canvas, which CSS scales
     HEIGHT = 512,
@@ -80,11 +80,22 @@ function findTarget(picture, event) {
         : {position: row * picture.columns + pick(x, picture.columns), text: ""};
 }
 
-/** Creates the heat map. @param {any} field @param {(index: number[]) => void} show is called for a click */
-export function createHeatMap(field, show) {
+/** Converts a position to an index. That of a table starts with an id: the row's if it is known, and else the first of
+ *  its band.
+ *  @param {any} field @param {number} position @returns {any[]} */
+function indexAt({shape, picture: {row_ids, cell_rows}}, position) {
+    const index = unravel(position, shape),
+        [row, column] = index;
+    return row_ids ? [row_ids[row] ?? row_ids[row - (row % cell_rows)], column] : index;
+}
+
+/** Creates the heat map.
+ *  @param {any} field @param {(index: any[]) => void} show is called for a click @param {(index: any[]) => string} format */
+export function createHeatMap(field, show, format) {
     const {picture} = field,
         {ramp} = readColours(),
-        advice = `Rows run down; a cell is the mean of ${exact(picture.cell_rows)} × ${exact(picture.cell_columns)}. Click for the elements.`,
+        cell = `${exact(picture.cell_rows)} × ${exact(picture.cell_columns)}`,
+        advice = `Rows run down${picture.row_ids ? " by id" : ""}; a cell is the mean of ${cell}. Click for the elements.`,
         hover = el("p", {className: "muted small"}, advice),
         scale = el("canvas", {width: ramp.length, height: 1});
     const canvas = el("canvas", {
@@ -93,10 +104,10 @@ export function createHeatMap(field, show) {
         height: HEIGHT,
         role: "img",
         ariaLabel: "Heat map of the array",
-        onclick: (/** @type {MouseEvent} */ event) => show(unravel(findTarget(picture, event).position, field.shape)),
+        onclick: (/** @type {MouseEvent} */ event) => show(indexAt(field, findTarget(picture, event).position)),
         onpointermove: (/** @type {MouseEvent} */ event) => {
             const {position, text} = findTarget(picture, event);
-            setText(hover, `[${unravel(position, field.shape).join(", ")}]${text && `: ${text}`}`);
+            setText(hover, `[${escapeText(format(indexAt(field, position)))}]${text && `: ${text}`}`);
         },
         onpointerleave: () => setText(hover, advice),
     });

@@ -34,7 +34,7 @@ export function goToAddress(address) {
     navigation.showByte(address);
 }
 
-/** @param {import("./grid.js").Region} region @param {string} [index] of an array's element */
+/** @param {import("./grid.js").Region} region @param {string} [index] of an array's element or a table's row */
 function goToRegion(region, index) {
     showRange(region.at, region.end);
     if (shown.tab === "bytes" && index === undefined) {
@@ -47,11 +47,11 @@ function goToRegion(region, index) {
 
 /** Goes to NAME[INDEX] or NAME+OFFSET. Returns false if the text is neither. @param {string} text */
 async function goIntoRegion(text) {
-    const [, array_name, index] = /^(.+)\[([^[]*)\]$/s.exec(text) ?? [],
+    const [, array_name, index] = /^(.+?)\[(["'].*|[^[]*)\]$/s.exec(text) ?? [],
         [, name, offset] = /^(.+?) *\+ *([^+]+)$/s.exec(text) ?? [];
     const array = findRegion(array_name),
         region = findRegion(name);
-    if (array?.type) {
+    if (array?.type || array?.structure?.kind === "table") {
         goToRegion(array, index);
         return true;
     }

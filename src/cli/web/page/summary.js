@@ -2,14 +2,34 @@
 /** An array's statistics, heat map and histogram. They are computed on request, and never refreshed by a timer. */
 import {fetchJson, grid, now} from "./grid.js";
 import {createHeatMap, createHistogram} from "./heatmap.js";
-import {GIB, bytes, clock, el, errorText, escapeText, exact, fillTable, heading, setText, table} from "./text.js";
+import {
+    GIB,
+    bytes,
+    clock,
+    el,
+    errorText,
+    escapeText,
+    exact,
+    fillTable,
+    formatId,
+    heading,
+    setText,
+    table,
+} from "./text.js";
 
-const AT_ONCE_BYTES = GIB; // opening a larger array does not start a scan
+export const AT_ONCE_BYTES = GIB; // opening a larger array or table does not start a scan
+
+/** An array or table. `params` select it in requests. `id` is that of an array's region.
+ *  @typedef {{params: Record<string, string>, bytes: number, id?: string}} Source */
+
+/** Formats an index, which starts with an id in a table. @param {any} summary @param {any[]} index */
+const formatIndex = ({ids}, index) => (ids ? index.with(0, formatId(index[0], ids)) : index).join(", ");
 
 /** Converts the index of a field's value, as NumPy has it, to that in the table of elements, where the values of a
  *  record are columns.
  *  @param {any} summary @param {any} field @param {number[]} index */
 function toTableIndex(summary, field, index) {
+    if (summary.ids) return formatIndex(summary, index);
     const axes = summary.shape.length,
         column = index.slice(axes).reduce((number, i, axis) => number * field.shape[axes + axis] + i, 0);
     const outer = summary.shape.map((/** @type {number} */ _, /** @type {number} */ axis) => index[axis] ?? 0);
@@ -27,7 +47,9 @@ function createFigures(summary, field, show) {
         ["Zero rows", field.zero_rows],
     ].flatMap(([label, tally, tone]) => {
         if (!tally) return [];
-        const first = tally.count ? {text: `first at [${tally.first.join(", ")}]`, go: () => show(tally.first)} : "";
+        const first = tally.count
+            ? {text: `first at [${escapeText(formatIndex(summary, tally.first))}]`, go: () => show(tally.first)}
+            : "";
         return [[label, {text: exact(tally.count), tone: tally.count ? tone : ""}, first]];
     });
     const kinds = [
@@ -36,6 +58,9 @@ function createFigures(summary, field, show) {
     ];
     const remark = kinds.some(Boolean) ? `of ${kinds.filter(Boolean).join(" ")} values` : "";
     const rows = [
+        ...(summary.ids
+            ? [["Stored rows", exact(summary.shape[0]), `of ${exact(summary.shape[1])} × ${summary.type}`]]
+            : []),
         ...tallies,
         ...["Minimum", "Maximum", "Mean"]
             .filter((label) => field[label.toLowerCase()])
@@ -67,11 +92,11 @@ function createFieldMenu(summary, chosen, choose) {
 }
 
 /** Creates the summary. `start` computes it if it is small, and has not been requested yet.
- *  @param {import("./grid.js").Region} region
+ *  @param {Source} source
  *  @param {import("./data.js").Navigation} navigation
  *  @param {(index: string) => void} showElements */
-export function createSummary(region, navigation, showElements) {
-    const caption = el("span", {}, `not computed: that scans ${bytes(region.bytes)}`),
+export function createSummary(source, navigation, showElements) {
+    const caption = el("span", {}, `not computed: that scans ${bytes(source.bytes)}`),
         contents = el("div"),
         button = el("button", {type: "button", className: "do", onclick: () => void compute()}, "Compute");
     let requests = 0;
@@ -88,7 +113,7 @@ export function createSummary(region, navigation, showElements) {
                 "div",
                 {className: "summary"},
                 el("div", {}, createFigures(summary, field, show), field.histogram && createHistogram(field)),
-                field.picture && createHeatMap(field, show),
+                field.picture && createHeatMap(field, show, (index) => formatIndex(summary, index)),
             ),
         );
     };
@@ -98,8 +123,8 @@ export function createSummary(region, navigation, showElements) {
             start_ms = now();
         button.disabled = true;
         setText(caption, "computing …");
-        const summary = await fetchJson("summary", {name: region.name, field: String(field)}).then(
-            ({items}) => (items.id === region.id ? items : {problem: "The array was dropped or replaced."}),
+        const summary = await fetchJson("summary", {...source.params, field: String(field)}).then(
+            ({items}) => (!items.missing && items.id === source.id ? items : {problem: "It was dropped or replaced."}),
             (error) => ({problem: errorText(error)}),
         );
         if (request !== requests) return;
@@ -114,7 +139,7 @@ export function createSummary(region, navigation, showElements) {
     return {
         node: el("div", {}, heading("Summary", el("span", {}, caption, " ", button)), contents),
         start: () => {
-            if (requests === 0 && region.bytes <= AT_ONCE_BYTES) void compute();
+            if (requests === 0 && source.bytes <= AT_ONCE_BYTES) void compute();
         },
     };
 }

@@ -53,6 +53,9 @@ export function unravel(position, shape) {
     return index;
 }
 
+/** Formats a table's id as an index has it. @param {string} id @param {string} type of the table's ids */
+export const formatId = (id, type) => (type === "str" ? JSON.stringify(id) : id);
+
 /** Formats a duration given in seconds. @param {number} seconds */
 export function formatSeconds(seconds) {
     if (seconds < 1) return "under 1 s";
