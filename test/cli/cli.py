@@ -3,6 +3,7 @@
 import os
 import pty
 import re
+import struct
 import subprocess
 import unittest
 
@@ -85,6 +86,14 @@ class Terminal:
             if pipe:
                 pipe.close()
         return seen.decode("utf-8", "replace").replace("\r\n", "\n")
+
+
+def write_table_files(directory):
+    """Writes ids.npy and rows.npy for `mcomp table load`: the ids 0 to 19, with 8 zeros each."""
+    for name, dtype, shape, data in (("ids", "<i8", (20,), struct.pack("<20q", *range(20))), ("rows", "<f4", (20, 8), bytes(640))):
+        header = repr({"descr": dtype, "fortran_order": False, "shape": shape}).ljust(117).encode() + b"\n"
+        with open(os.path.join(directory, f"{name}.npy"), "wb") as file:
+            file.write(b"\x93NUMPY\1\0" + struct.pack("<H", len(header)) + header + data)
 
 
 def commands():

@@ -114,7 +114,7 @@ class Completion(unittest.TestCase):
             operands = re.findall(r"\[?([A-Z]+)\]?", text.splitlines()[0].replace("[OPTION]...", ""))
             for i, operand in enumerate(operands):
                 offered = complete(*name.split(), *["0"] * i, "/etc/pass")
-                self.assertEqual("/etc/passwd" in offered, operand in ("FILE", "A", "B"), (name, operand))
+                self.assertEqual("/etc/passwd" in offered, operand in ("FILE", "A", "B", "IDS", "ROWS"), (name, operand))
 
     def test_names_with_all_sorts_of_characters(self):
         names = ["my data.bin", "it's.bin", 'the "best".bin', "a=b.bin", "dol$lar.bin", "st*r.bin", "back\\slash.bin", "[x].bin", "früh.bin", "q?.bin"]

@@ -15,7 +15,7 @@ import tempfile
 import termios
 import unittest
 
-from cli import TOP, commands, environment, run
+from cli import TOP, commands, environment, run, write_table_files
 from lib import case
 from lib.grid import Grid, neighbours, program
 from lib.snapshots import late
@@ -36,7 +36,7 @@ SNAPSHOTS = (
 )
 SCREENS = r"\bless\b|mcomp (dump|top(?!.* -n| .*\|)|map --live)"  # full-screen commands, which quit on q
 INTERRUPTED = (0, 130, -signal.SIGINT)
-MAY_FIND_NOTHING = r"mcomp clients end"  # exits with 1 if there is no such client
+MAY_FIND_NOTHING = r"mcomp (clients end|snapshot unlabel ana:)"  # these exit with 1, since the grid has no users
 # commands whose default timeout of 2 or 3 s can expire on a slow machine
 SHORT_TIMEOUT = (
     r"\bmcomp(?= (--json )?(status|snapshot status|machine list|txn list|copies|recover|map|clients|top|dump|stats)\b)"
@@ -194,6 +194,7 @@ class Examples(unittest.TestCase):
     def create_regions(self, where: str) -> None:
         """Drops all regions, and creates those that the examples of `where` use, on a node that no example writes
         to."""
+        self.grid.mcomp("table", "drop", "users", check=False)
         there = json.loads(self.grid.mcomp("--json", "region", "list").stdout)["regions"]
         for region in there:
             if not region["part_of"]:  # the other parts are dropped with the first
@@ -217,6 +218,15 @@ class Examples(unittest.TestCase):
             self.grid.mcomp("log", "append", "orders", "x")
         elif where == "array show":
             self.grid.mcomp("region", "create", "weights", "--type", "f4", "--shape", "20x8", "--node", 1)
+        elif where.startswith(("table ", "mcomp-table")):
+            write_table_files(self.grid.directory)
+            self.grid.mcomp("table", "load", "users", self.grid.path("ids.npy"), self.grid.path("rows.npy"))
+        elif where in ("snapshot unlabel", "snapshot restore", "mcomp-snapshot.1"):
+            for name in ("weights", "bias"):
+                self.grid.mcomp("region", "create", name, "4KiB", "--node", 1)
+            self.grid.mcomp("region", "create", "dict/runs", "1MiB", "--node", 1)
+            self.grid.mcomp("dict", "put", "runs", "step", 1)
+            self.grid.mcomp("snapshot", "now", "--label", "best")
         elif where == "bench":
             self.grid.mcomp("region", "create", "scratch", "1MiB", "--node", 1)
 

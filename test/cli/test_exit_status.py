@@ -12,7 +12,7 @@ import subprocess
 import unittest
 from unittest import mock
 
-from cli import RUN_S, TOP, command_line, environment
+from cli import RUN_S, TOP, command_line, environment, write_table_files
 from lib import case
 from lib.grid import Grid, Port
 from lib.replicated import ReplicatedGrid
@@ -64,6 +64,11 @@ x1xxx clients end nobody
 s1sss web --listen 127.0.0.1:{port}
 01440 region create a --type f4 --shape 4 --node 2
 01440 array show a
+01440 table load t ids.npy rows.npy
+01440 table list
+01440 table show t
+01440 table save t saved-ids.npy saved-rows.npy
+01440 table drop t
 01440 dict create d
 01440 dict put d k v
 01440 dict add d n
@@ -179,6 +184,7 @@ class ExitStatus(unittest.TestCase):
         self.enterContext(grid)
         os.mkdir(grid.path("other"))
         pathlib.Path(grid.path("entries.jsonl")).write_text('{"key": "a", "value": "b"}\n')
+        write_table_files(grid.directory)
         os.unlink(grid.authorities[grid.name].ca_key)
         return grid.authorities[grid.name].folder
 

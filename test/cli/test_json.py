@@ -8,7 +8,7 @@ import shlex
 import unittest
 from collections.abc import Iterator
 
-from cli import commands, run, start
+from cli import commands, run, start, write_table_files
 from lib import case
 from lib.exact import as_strings
 from lib.grid import Grid
@@ -64,6 +64,7 @@ SMALL = {
     "disks",
     "serves",
     "copies",
+    "width",
 }
 MAPS = {"latency_ns", "errors_by_status"}  # members that map names to numbers, from a run of at most a day
 
@@ -124,6 +125,8 @@ class Json(unittest.TestCase):
 
     def test_large_integers_also_appear_as_strings(self) -> None:
         file = os.path.join(self.grid.directory, "snapshots", min(os.listdir(self.grid.path("snapshots"))))
+        write_table_files(self.grid.directory)
+        table_files = self.grid.path("ids.npy"), self.grid.path("rows.npy")
         calls: tuple[tuple[str | int, ...], ...] = (
             ("status",),
             ("doctor",),
@@ -193,6 +196,12 @@ class Json(unittest.TestCase):
             ("region create", "weights", "--type", "f4", "--shape", "4x2"),
             ("array show", "weights"),
             ("array show", "weights[1:]"),
+            ("table load", "users", *table_files),
+            ("table list",),
+            ("table show", "users"),
+            ("table show", "users[3:5]"),
+            ("table save", "users", *table_files),
+            ("table drop", "users"),
             ("dict clear", "visitors"),
             ("limiter allow", "visitors", "ana", 1, "1h"),
             ("limiter peek", "visitors", "ana", 1, "1h"),

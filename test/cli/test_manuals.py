@@ -30,6 +30,7 @@ GROUPS = {"mcomp-array.1": ("array", ("show",)),
           "mcomp-jobs.1": ("jobs", ("put", "schedule", "take", "work", "get", "cancel", "list", "failed", "retry", "remove", "status", "clear", "drop")),
           "mcomp-log.1": ("log", ("append", "read", "list", "status", "drop")),
           "mcomp-region.1": ("region", ("list", "show", "create", "grow", "drop", "trust", "repair", "scrub", "shrink")),
+          "mcomp-table.1": ("table", ("list", "show", "save", "load", "drop")),
           "mcomp-snapshot.1": ("snapshot", ("now", "status", "list", "fetch", "unlabel", "show", "verify", "read", "diff",
                                              "restore"))}  # one page for several commands
 OTHERS = ("mcompd.8", "mcomp-setup.8", "mcomp-snapd.8", "mcomp.cfg.5", "libmcomp.3", "nbdkit-mcomp-plugin.1")

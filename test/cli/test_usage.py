@@ -16,7 +16,7 @@ COMMANDS = ("status", "doctor", "recover", "copies", "read", "dump", "write", "a
             "config check", "snapshot now", "snapshot status", "snapshot list", "snapshot fetch", "snapshot show", "snapshot verify", "snapshot read",
             "snapshot diff", "snapshot restore", "serve", "region list", "region show", "region create", "region grow", "region drop", "region trust",
             "region repair",
-            "region scrub", "region shrink", "array show",
+            "region scrub", "region shrink", "array show", "table list", "table show", "table save", "table load", "table drop",
             "dict create", "dict get", "dict put", "dict add", "dict remove", "dict list", "dict status", "dict check",
             "dict entry", "dict ttl", "dict renew", "dict persist", "dict clear", "limiter allow", "limiter peek", "limiter reset",
             "jobs put", "jobs schedule", "jobs work", "jobs get", "jobs cancel", "jobs failed", "jobs retry", "jobs remove",
