@@ -3,6 +3,7 @@
 """WriteShared takes its data from a buffer of the client. Nothing that the client does to that harms the server."""
 
 import contextlib
+import ctypes
 import fcntl
 import mmap
 import os
@@ -17,6 +18,7 @@ from lib.waiting import wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED", "1"))
 BUFFER_BYTES, SEGMENT_BYTES = 4 << 20, 2 << 20
+MFD_ALLOW_SEALING, F_ADD_SEALS, F_SEAL_SHRINK = 2, 1033, 2  # portable builds of Python lack these
 
 
 class SharedBuffer(unittest.TestCase):
@@ -24,11 +26,11 @@ class SharedBuffer(unittest.TestCase):
         self.grid = self.enterContext(Grid(segment_size=str(SEGMENT_BYTES), server='max_message = "1MiB"', tls=False))
         self.tcp = self.enterContext(wire.Connection(self.grid.port(), tls=False))
 
-    def create_file(self, size=BUFFER_BYTES, seals=fcntl.F_SEAL_SHRINK):
-        file = os.memfd_create("test-buffer", os.MFD_ALLOW_SEALING)
+    def create_file(self, size=BUFFER_BYTES, seals=F_SEAL_SHRINK):
+        file = ctypes.CDLL(None).memfd_create(b"test-buffer", MFD_ALLOW_SEALING)
         self.addCleanup(os.close, file)
         os.ftruncate(file, size)
-        fcntl.fcntl(file, fcntl.F_ADD_SEALS, seals)
+        fcntl.fcntl(file, F_ADD_SEALS, seals)
         return file
 
     def connect(self, *files, **hello):
