@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/file_permissions.h"
@@ -140,7 +141,7 @@ static enum mcomp_status write_header(struct save *save, unsigned which, struct 
 
 static enum mcomp_status open_output(struct save *save, unsigned which, const char *path, struct err *err)
 {
-    enum mcomp_status status = output_file_open(&save->files[which], path, 0, 0666, err);
+    enum mcomp_status status = output_file_open(&save->files[which], path, 0, 0600, err);
     if (status != MCOMP_OK)
         return status;
     int fd = dup(save->files[which].fd);
@@ -154,6 +155,25 @@ static enum mcomp_status open_output(struct save *save, unsigned which, const ch
     return status;
 }
 
+/** The nodes list ids by their hashes. Loaded in that order, they would fill some blocks of a table long before the
+ *  others, and it would need more space. */
+static void shuffle_ids(struct table_listing *listing)
+{
+    unsigned short state[3] = {0};
+    for (size_t left = listing->count; left > 1; left--) {
+        struct table_id *chosen = &listing->ids[(size_t)(erand48(state) * (double)left)], last = listing->ids[left - 1];
+        listing->ids[left - 1] = *chosen;
+        *chosen = last;
+    }
+}
+
+static bool is_same_file(const char *first, const char *second)
+{
+    struct stat one, other;
+    return stat(first, &one) == 0 && stat(second, &other) == 0 && one.st_dev == other.st_dev &&
+           one.st_ino == other.st_ino;
+}
+
 static enum cli_exit save_table(const struct cli *cli, const struct settings *settings, struct save *save)
 {
     uint32_t characters[TABLE_TEXT_BYTES_MAX];
@@ -161,6 +181,7 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
     struct err err;
     if (table_list_ids(save->table, &save->listing, cli_timeout_ms(cli), &error) != MCOMP_OK)
         return cli_fail(cli, &error, false);
+    shuffle_ids(&save->listing);
     save->characters = 1;
     for (size_t i = 0; i < save->listing.count && save->table->format.id_type == TABLE_TEXT; i++) {
         uint32_t count = decode_text(save->listing.ids[i], characters);
@@ -175,6 +196,8 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
         if (write_header(save, which, &err) != MCOMP_OK || output_file_sync(&save->files[which], &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
     for (unsigned which = IDS; which <= ROWS; which++) {
+        if (which == ROWS && is_same_file(settings->files[IDS], settings->files[ROWS])) /* the first exists only now */
+            return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
         fclose(save->streams[which]);
         save->streams[which] = NULL;
         if (output_file_commit(&save->files[which], &err) != MCOMP_OK)
@@ -188,7 +211,7 @@ static enum cli_exit run_save(const struct cli *cli, struct mcomp *grid, const v
     const struct settings *settings = opaque;
     struct mcomp_error error;
     if (!strcmp(settings->files[IDS], settings->files[ROWS]) || !strcmp(settings->files[IDS], "-") ||
-        !strcmp(settings->files[ROWS], "-"))
+        !strcmp(settings->files[ROWS], "-") || is_same_file(settings->files[IDS], settings->files[ROWS]))
         return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
     struct save *save = calloc(1, sizeof *save);
     if (!save)
@@ -267,11 +290,10 @@ static enum mcomp_status check_arrays(struct load *load, struct err *err)
     if (ids->dimensions != 1 || ids->type[0] == '>' || !(is_integer || ids->type[1] == 'U') ||
         (is_integer && load->inputs[IDS].item_bytes > TABLE_INTEGER_BYTES))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the ids must be a list of little-endian integers or strings");
-    if (rows->dimensions != 2 || rows->is_fortran_order || strncmp(rows->type, "<f", 2) != 0 ||
-        load->inputs[ROWS].item_bytes > sizeof(double) || rows->shape[1] == 0 || rows->shape[1] > TABLE_WIDTH_MAX)
+    if (rows->dimensions != 2 || strncmp(rows->type, "<f", 2) != 0 || load->inputs[ROWS].item_bytes > sizeof(double) ||
+        rows->shape[1] == 0 || rows->shape[1] > TABLE_WIDTH_MAX)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "the rows must be a matrix of little-endian floats in C order, with 1 to %u columns",
-                       TABLE_WIDTH_MAX);
+                       "the rows must be a matrix of little-endian floats, with 1 to %u columns", TABLE_WIDTH_MAX);
     if (ids->shape[0] != rows->shape[0])
         return err_set(err, MCOMP_INVALID_ARGUMENT, "there are %" PRIu64 " ids, but %" PRIu64 " rows", ids->shape[0],
                        rows->shape[0]);
@@ -311,14 +333,25 @@ static struct table_id convert_id(const struct load *load, uint64_t index, uint8
     return (struct table_id){out, length};
 }
 
+/** Returns a row of the file. One in Fortran order, as pandas has them, is first gathered in `buffer`. */
+static const uint8_t *get_row(const struct mapped_array *input, uint64_t index, uint8_t *buffer)
+{
+    uint64_t rows = input->array.shape[0], width = input->array.shape[1], size = input->item_bytes;
+    if (!input->array.is_fortran_order)
+        return input->data + index * width * size;
+    for (uint64_t column = 0; column < width; column++)
+        memcpy(buffer + column * size, input->data + (column * rows + index) * size, size);
+    return buffer;
+}
+
 /** Converts and checks a range of ids and rows. */
 static enum mcomp_status convert_batch(struct load *load, uint64_t first, size_t count, struct err *err)
 {
     const struct mapped_array *input = &load->inputs[ROWS];
     const struct table_format *format = &load->format;
-    uint8_t stored[TABLE_WIDTH_MAX * sizeof(float)];
+    uint8_t stored[TABLE_WIDTH_MAX * sizeof(float)], gathered[TABLE_WIDTH_MAX * sizeof(double)];
     for (size_t i = 0; i < count; i++) {
-        const uint8_t *item = input->data + (first + i) * format->width * input->item_bytes;
+        const uint8_t *item = get_row(input, first + i, gathered);
         float *row = load->rows + i * format->width;
         load->ids[i] = convert_id(load, first + i, load->id_bytes + i * table_listed_bytes_max(format));
         if (!table_id_is_valid(format, load->ids[i]))

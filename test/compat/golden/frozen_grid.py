@@ -41,8 +41,7 @@ def archive_of(release: str) -> Path:
 
 
 def is_at_least(release: str, other: str) -> bool:
-    order = list(releases.COMMITS)
-    return order.index(release) >= order.index(other)
+    return [*map(int, release.split("."))] >= [*map(int, other.split("."))]
 
 
 def copy_sparse(source: str | Path, target: str | Path) -> None:

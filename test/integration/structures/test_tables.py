@@ -206,6 +206,12 @@ class Safety(TableCase):
         self.assertRaises(TypeError, list, table)
         self.assertEqual((len(table), len(words)), (0, 0))
 
+    def test_a_failed_load_tells_of_earlier_batches(self) -> None:
+        table = self.create("loaded", 1)
+        with self.assertRaisesRegex(mcomp.InvalidArgument, "2 batches were stored") as caught:
+            table.load(([number], [[value]]) for number, value in enumerate((1, 2, np.nan, 4)))
+        self.assertEqual((len(table), caught.exception.not_done_ids), (2, None))
+
     def test_a_row_never_overflows(self) -> None:
         table = self.create("overflow", 2, optimizer=mcomp.Adagrad())
         table.step([1], [[1, 1]])
@@ -235,7 +241,9 @@ class Safety(TableCase):
         other = self.grid.table("described", 4, optimizer=mcomp.SGD(1))
         self.assertRaises(mcomp.FailedPrecondition, table.add_at, 1, 1)
         self.assertRaises(mcomp.FailedPrecondition, table.get, 1)
+        self.assertRaises(mcomp.FailedPrecondition, table.drop)
         self.assertEqual(len(other), 0)
+        other.drop()
 
     def test_dictionaries_and_tables_do_not_mix(self) -> None:
         early = self.grid.dict("mixed")
@@ -328,7 +336,7 @@ class Commands(TableCase):
         for ids, rows in (
             (np.arange(-9000, 9000), self.draw(18000, 100)),
             (np.array([3, 2**64 - 1], "u8"), self.draw(2, 4096).astype("f2")),
-            (np.array(["a", "é€😀"]), self.draw(2, 3)),
+            (np.array(["a", "é€😀"]), np.asfortranarray(self.draw(2, 3))),
         ):
             np.save(files[0], ids)
             np.save(files[1], rows)
@@ -336,7 +344,12 @@ class Commands(TableCase):
             assert_array_equal(self.grid.table("copy")[ids], rows)
             (listed,) = json.loads(self.real.mcomp("table", "list", "--json").stdout)["tables"]
             self.assertEqual((listed["name"], listed["rows"], listed["dtype"]), ("copy", len(ids), rows.dtype.name))
+            for file in files:
+                os.remove(file)
+            same = self.real.mcomp("table", "save", "copy", files[0], self.real.path("./ids.npy"), check=False)
+            self.assertNotEqual(same.returncode, 0)
             self.real.mcomp("table", "save", "copy", *files)
+            self.assertEqual([os.stat(file).st_mode & 0o777 for file in files], [0o600] * 2)
             saved_ids, saved_rows = map(np.load, files)
             assert_array_equal(np.sort(saved_ids), ids, strict=True)
             assert_array_equal(saved_rows[saved_ids.argsort()], rows, strict=True)

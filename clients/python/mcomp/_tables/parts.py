@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Iterable
 from typing import Any
@@ -17,7 +18,7 @@ from .._structures.batches import _RoundOp
 from .._structures.layout import Layout, PartLocation
 from .._structures.long_puts import get_max_message
 from .._structures.parts import Structure
-from ..errors import Error, FailedPrecondition, InvalidArgument
+from ..errors import Error, FailedPrecondition, InvalidArgument, NotFound
 from .description import Description, add_defaults
 
 REQUEST_BYTES = 1 << 20  # of the rows in one request or response
@@ -50,6 +51,10 @@ class TableParts(Structure):
         self.must_exist = True
 
     def drop(self) -> Steps[None]:
+        self.unshare_layout()
+        self.layout = None
+        with contextlib.suppress(NotFound):
+            yield from self.get_layout()  # refuses another kind of table that has taken the name
         self.unshare_layout()
         self.layout = None
         yield from region_requests.drop_as(self.grid._options, self.region, "table")

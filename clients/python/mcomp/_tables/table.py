@@ -3,11 +3,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from typing import Any, TypeVar
 
 from .._base.units import Duration
 from .._data.driver import Steps
+from ..errors import Error
 from . import reading
 from .changing import ADD, ASSIGN, LOAD, REMOVE, Change, step_change
 from .description import ID_TYPES, WEIGHT_TYPES, Optimizer
@@ -23,6 +25,24 @@ def _check_index(ids: Any) -> Any:
     if isinstance(ids, (tuple, slice)):
         raise TypeError("a table is indexed by an id, or by a list or array of ids")
     return ids
+
+
+async def _iterate_async(items: Iterable[T]) -> AsyncIterator[T]:
+    for item in items:
+        yield item
+
+
+@contextlib.contextmanager
+def _loading_batch(number: int) -> Iterator[None]:
+    """Corrects an error of load(), which would otherwise speak of one batch as if it were all."""
+    try:
+        yield
+    except (Error, TypeError, ValueError) as error:
+        if isinstance(error, Error):
+            error.done_ids = error.not_done_ids = error.unknown_ids = None
+        if number > 1:
+            error.args = (f"{number - 1} batches were stored, so repeat the whole load. In batch {number}: {error}",)
+        raise
 
 
 class _TableBase:
@@ -63,7 +83,7 @@ class Table(_TableBase):
     request succeeds.
     """
 
-    __iter__ = None  # otherwise Python would try each integer, forever
+    __iter__ = __reversed__ = None  # otherwise Python would try each integer, forever
 
     def _run(self, steps: Steps[T], timeout: Duration | None) -> T:
         return self._parts.grid._steps(steps, timeout)  # type: ignore[no-any-return]
@@ -126,16 +146,18 @@ class Table(_TableBase):
             yield batch
 
     def load(self, batches: Iterable[Batch], *, state: bool = False, timeout: Duration | None = None) -> None:
-        """Store batches of (ids, rows), such as those of :meth:`export` with the same ``state``."""
-        for ids, rows in batches:
-            self._run(Change(self._parts, LOAD if state else ASSIGN, ids, rows).run(), timeout)
+        """Store batches of (ids, rows), such as those of :meth:`export` with the same ``state``. After an error,
+        whose lists of ids are None, repeat the whole load."""
+        for number, (ids, rows) in enumerate(batches, 1):
+            with _loading_batch(number):
+                self._run(Change(self._parts, LOAD if state else ASSIGN, ids, rows).run(), timeout)
 
     def count(self, *, timeout: Duration | None = None) -> int:
         """Return the number of stored rows, like ``len(table)``."""
         return int(self._run(self._parts.read_state(), timeout).entries)
 
     def drop(self, *, timeout: Duration | None = None) -> None:
-        """Delete the table. Its handles then raise :class:`NotFound`."""
+        """Delete the table. Its handles then raise :class:`NotFound`, until the name has a table with the same options."""
         self._run(self._parts.drop(), timeout)
 
     def __getitem__(self, ids: Any) -> Array:
@@ -211,11 +233,9 @@ class AsyncTable(_TableBase):
         self, batches: Iterable[Batch] | AsyncIterable[Batch], *, state: bool = False, timeout: Duration | None = None
     ) -> None:
         """Like :meth:`mcomp.Table.load`."""
-        if isinstance(batches, AsyncIterable):
-            async for batch in batches:
-                await self.load([batch], state=state, timeout=timeout)
-        else:
-            for ids, rows in batches:
+        number = 0
+        async for ids, rows in batches if isinstance(batches, AsyncIterable) else _iterate_async(batches):
+            with _loading_batch(number := number + 1):
                 await self._run(Change(self._parts, LOAD if state else ASSIGN, ids, rows).run(), timeout)
 
     async def count(self, *, timeout: Duration | None = None) -> int:
