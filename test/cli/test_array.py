@@ -118,8 +118,8 @@ class ShowCase(unittest.TestCase):
         is_zero = values.astype("i8") == 0 if kind in "mM" else values == 0
         masks = {"zeros": is_zero}
         masks |= {"nans": is_nan} if kind in "fcmM" else {}
-        masks |= {"infinities": ~is_finite & ~is_nan} if kind in "fc" else {}
-        masks |= {"zero_rows": is_zero.reshape(len(values), -1).all(axis=1)} if values[0].size > 1 else {}
+        masks |= {"infinities": np.isinf(values)} if kind in "fc" else {}
+        masks |= {"zero_rows": is_zero.reshape(len(values), -1).all(axis=1)} if values.ndim > 1 else {}
         for name, mask in masks.items():
             count, first = tally(mask)
             first = [str(ids[first[0]]), *first[1:]] if first and ids is not None else first
@@ -247,6 +247,27 @@ class Arrays(ShowCase):
             self.load(array)
             self.assertEqual([self.show(f"a[{row}]") for row in range(6)], [f"{row}\n" for row in array])
             self.assertEqual(json.loads(self.show("--json", "a[:]"))["elements"], to_texts(array))
+
+    def test_the_mean_has_no_false_digits(self):
+        for array, mean in (
+            (np.arange(1799406690123, 1799406690126), "1799406690124.0"),
+            (np.array([1, 1799406690123 * 2]), "1.79940669e+12"),
+            (np.array([1, 3598813380]), "1799406690"),
+            (np.array([0, 0, 1.0]), "0.3333333333"),
+            (np.array([1.5e308, 1.7e308]), "1.6e+308"),
+            (np.array([1, "1e4000"], "g"), "5e+3999"),
+            (np.tile(np.array([2, 1, 255, 3], "u1"), 100000).view("?"), "1.0"),
+        ):
+            self.load(array)
+            self.assertIn(f"mean        {mean}\n", self.show("a"))
+            (found,) = self.web.json("summary", name="a")["fields"]
+            self.assertEqual(found["mean"], mean)
+        self.assertEqual(found["histogram"]["counts"], [400000])
+
+    def test_one_column_has_zero_rows_and_a_nan_may_be_infinite(self):
+        for array in (np.arange(-50000, 50000).reshape(-1, 1), np.array([1, complex(np.nan, np.inf)])):
+            self.load(array)
+            self.check_summary(array)
 
     def test_bfloat16(self):
         self.grid.mcomp("region", "create", "brain", "--type", "<V2", "--shape", "3")

@@ -137,7 +137,7 @@ static inline double load_number(const struct element_type *type, const uint8_t 
         return value;
     default:
         if (type->kind == 'u' || type->kind == 'b')
-            return (double)bits;
+            return (double)(type->kind == 'b' ? bits != 0 : bits);
         return type->kind != 'i' && (int64_t)bits == INT64_MIN ? NAN : (double)extend_sign(bits, type->bytes);
     }
 }
@@ -158,6 +158,12 @@ long double element_get_exact(const struct element_type *type, const uint8_t *el
         return load_real(type, element);
     const uint64_t bits = load_bits(type, element, 8);
     return type->kind == 'u' ? (long double)bits : (long double)(int64_t)bits;
+}
+
+bool element_has_infinite_part(const struct element_type *type, const uint8_t *element)
+{
+    const struct element_type part = element_part_type(type);
+    return isinf(load_real(&part, element)) || isinf(load_real(&part, element + part.bytes));
 }
 
 double element_get(const struct element_type *type, const uint8_t *element)

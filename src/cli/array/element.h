@@ -38,6 +38,9 @@ struct element_type element_part_type(const struct element_type *type);
 /** Returns an element's exact value: NaN for NaT, and the absolute value of a complex number. */
 long double element_get_exact(const struct element_type *type, const uint8_t *element);
 
+/** Returns true if a complex number is infinite. As in NumPy, it may also be a NaN. */
+bool element_has_infinite_part(const struct element_type *type, const uint8_t *element);
+
 /** Like element_get_exact(), but faster, and rounded. Rounding never gives 0 or an infinity. */
 double element_get(const struct element_type *type, const uint8_t *element);
 

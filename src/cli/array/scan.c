@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/array/scan.h"
 
+#include <float.h>
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
@@ -195,13 +196,19 @@ static void add_values(const struct array *array, const void *data, struct block
             const double value = element_get(&field->type, bytes);
             if (!isfinite(value)) {
                 tally_add(isnan(value) ? &cell->nans : &cell->infinities, position, 1);
+                if (field->type.kind == 'c' && isnan(value) && element_has_infinite_part(&field->type, bytes))
+                    tally_add(&cell->infinities, position, 1);
                 continue;
             }
-            cell->sum += value;
+            const bool is_extreme = fabs(value) > FLT_MAX || (fabs(value) < FLT_TRUE_MIN && value != 0);
+            if (is_extreme)
+                cell->wide_sum += element_get_exact(&field->type, bytes);
+            else
+                cell->sum += value;
             cell->finite++;
             if (value == 0)
                 tally_add(&statistics->zeros, position, 1);
-            if (value < low || value > high || (is_rounded && (value == low || value == high))) {
+            if (value < low || value > high || is_extreme || (is_rounded && (value == low || value == high))) {
                 const long double exact = element_get_exact(&field->type, bytes);
                 extend_range(statistics, exact, exact);
                 low = fmin(low, value);
@@ -271,6 +278,9 @@ static enum mcomp_status ask_for_lanes(struct scanner *scanner, uint64_t first, 
             if (!isfinite(ops[op] == REDUCE_REAL_SUM ? to_double(result)
                                                      : to_exact(&scanner->array->field->type, result)))
                 return MCOMP_UNIMPLEMENTED;
+            /* Nodes treat booleans as bytes, but any byte other than 0 must count as 1. */
+            if (ops[op] == REDUCE_MAXIMUM && scanner->array->field->type.kind == 'b' && result > 1)
+                return MCOMP_UNIMPLEMENTED;
         }
     }
     for (uint64_t i = 0; i < count; i++, lanes->count++) {
@@ -308,7 +318,8 @@ static enum mcomp_status ask_for_zero_rows(struct scanner *scanner, uint64_t fir
     const uint64_t size = scanner->array->element_bytes, row = first / scanner->row_elements;
     if (rows == 1) {
         advance_row(statistics, first + columns, zeros < columns);
-    } else if (zeros == rows * columns || columns == 1) { /* with one column, only the count is of use */
+    } else if (zeros == rows * columns || columns == 1) {
+        /* With one column, only the array's first zero row is of use, and its block is read. */
         tally_add(&statistics->zero_rows[row / statistics->cell_rows], row, zeros / columns);
     } else if (zeros >= columns) {
         struct region_reduction reduction = {
@@ -345,7 +356,7 @@ static enum mcomp_status add_from_node(struct scanner *scanner, struct block blo
     statistics->zeros.count += zeros;
     for (size_t i = 0; i < lanes->count; i++) {
         struct cell *cell = &band[lanes->column[i] / statistics->cell_columns];
-        cell->sum += to_double(lanes->sum[i]);
+        cell->wide_sum += to_double(lanes->sum[i]);
         cell->finite += rows * lanes->width[i];
         extend_range(statistics, to_exact(type, lanes->minimum[i]), to_exact(type, lanes->maximum[i]));
     }
@@ -410,7 +421,7 @@ static void count_row(void *arg, size_t row UNUSED, const float *weights)
 
 static enum mcomp_status count_on_node(struct scanner *scanner, struct block block, struct histogram *histogram)
 {
-    uint64_t counts[SCAN_BINS_MAX];
+    uint64_t counts[SCAN_BINS_MAX], total = 0;
     struct region_reduction reduction = {.op = REDUCE_HISTOGRAM,
                                          .operands = histogram->edge,
                                          .operand_count = histogram->bins + 1,
@@ -418,6 +429,10 @@ static enum mcomp_status count_on_node(struct scanner *scanner, struct block blo
                                          .result_count = histogram->bins};
     region_reduction_add_axis(&reduction, block.count, scanner->array->element_bytes, false);
     const enum mcomp_status status = block.count > 1 ? ask_node(scanner, block.first, reduction) : MCOMP_UNIMPLEMENTED;
+    for (uint32_t bin = 0; bin < histogram->bins && status == MCOMP_OK; bin++)
+        total += counts[bin];
+    if (status == MCOMP_OK && scanner->array->field->type.kind == 'b' && total < block.count)
+        return MCOMP_UNIMPLEMENTED; /* the bins have missed bytes above 1 */
     for (uint32_t bin = 0; bin < histogram->bins && status == MCOMP_OK; bin++)
         histogram->count[bin] += counts[bin];
     return status;

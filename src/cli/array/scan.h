@@ -14,7 +14,8 @@ struct tally {
 };
 
 struct cell {
-    double sum; /* of the finite values */
+    double sum;           /* of the finite values that were read, and are in the range of a float */
+    long double wide_sum; /* of the other finite values; slower, but float64 values cannot overflow it */
     uint64_t finite;
     struct tally nans, infinities;
 };

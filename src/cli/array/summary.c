@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/array/summary.h"
 
+#include <float.h>
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "cli/array/scan.h"
 
 #define SHAPE_MAX (MCOMP_REGION_DIMENSIONS_MAX + ARRAY_FIELD_DIMENSIONS_MAX)
+#define MEAN_DIGITS 10
 
 static void tally_merge(struct tally *total, struct tally part)
 {
@@ -25,14 +27,22 @@ static json_t *tally_json(const struct array *array, struct tally tally, const u
     return json_pack("{s:I, s:o}", "count", (json_int_t)tally.count, "first", first);
 }
 
-/** Formats a mean, without the last digits, which depend on the order of the additions. */
-static json_t *mean_json(long double mean)
+/** Returns the mean of `count` finite values. Rounding cannot move it out of their range. */
+static long double compute_mean(const struct field_statistics *statistics, long double sum, uint64_t count)
 {
-    const struct element_type float64 = element_type_parse("<f8");
+    return fminl(fmaxl(sum / count, statistics->minimum), statistics->maximum);
+}
+
+/** Formats a mean without the last digits, which depend on the order of the additions, and without padding. */
+static json_t *mean_json(const struct field_statistics *statistics, long double sum, uint64_t count)
+{
+    const long double mean = compute_mean(statistics, sum, count), range = statistics->maximum - statistics->minimum;
+    /* Leading digits that all values share do not count, as far as a sum of that many doubles is certain. */
+    const long double shared = range > 0 ? log10l(fabsl(mean) / range) : DBL_DIG;
+    const int digits = (int)fmaxl(MEAN_DIGITS, fminl(MEAN_DIGITS + shared, DBL_DIG - floorl(log10l(count))));
     char text[ELEMENT_REAL_BYTES];
-    snprintf(text, sizeof text, "%.9Le", mean);
-    const double rounded = strtod(text, NULL);
-    return element_number_json(&float64, isfinite(rounded) ? rounded : (double)mean);
+    const int length = snprintf(text, sizeof text, "%.*Lg", digits, mean);
+    return json_sprintf("%s%s", text, !strpbrk(text, ".e") && length - (mean < 0) < digits ? ".0" : "");
 }
 
 static void add_statistics(json_t *json, const struct array *array, const struct field_statistics *statistics,
@@ -47,20 +57,20 @@ static void add_statistics(json_t *json, const struct array *array, const struct
         tally_merge(&nans, statistics->cell[i].nans);
         tally_merge(&infinities, statistics->cell[i].infinities);
         finite += statistics->cell[i].finite;
-        sum += statistics->cell[i].sum;
+        sum += statistics->cell[i].sum + statistics->cell[i].wide_sum;
     }
     for (uint64_t band = 0; band < statistics->bands; band++)
         tally_merge(&zero_rows, statistics->zero_rows[band]);
     json_object_set_new(json, "minimum", finite ? element_number_json(type, statistics->minimum) : json_null());
     json_object_set_new(json, "maximum", finite ? element_number_json(type, statistics->maximum) : json_null());
-    const bool has_mean = finite && !is_time && isfinite(sum); /* the sum may have overflowed */
-    json_object_set_new(json, "mean", has_mean ? mean_json(sum / finite) : json_null());
+    const bool has_mean = finite && !is_time && isfinite(sum); /* a sum of float128 values may overflow */
+    json_object_set_new(json, "mean", has_mean ? mean_json(statistics, sum, finite) : json_null());
     if (is_real || is_time)
         json_object_set_new(json, "nans", tally_json(array, nans, shape, dimensions));
     if (is_real)
         json_object_set_new(json, "infinities", tally_json(array, infinities, shape, dimensions));
     json_object_set_new(json, "zeros", tally_json(array, statistics->zeros, shape, dimensions));
-    if (statistics->columns > 1)
+    if (statistics->columns > 1 || dimensions > 1)
         json_object_set_new(json, "zero_rows",
                             tally_json(array, zero_rows, shape, dimensions > statistics->field->dimensions));
 }
@@ -89,8 +99,7 @@ static json_t *field_json(const struct array *array, const struct field_statisti
 /** Returns a cell's mean, or NaN if it has none. */
 static long double cell_mean(const struct field_statistics *statistics, const struct cell *cell)
 {
-    return cell->finite ? fminl(fmaxl(cell->sum / (double)cell->finite, statistics->minimum), statistics->maximum)
-                        : NAN;
+    return cell->finite ? compute_mean(statistics, cell->sum + cell->wide_sum, cell->finite) : NAN;
 }
 
 /** Formats an end of the picture's scale. */
