@@ -285,6 +285,8 @@ class Arrays(ShowCase):
         for snapshot in (name, "best", "newest", self.grid.path("copy.mcsnap")):
             self.check_summary(array, "--snapshot", snapshot)
             self.assertEqual(self.show("-s", snapshot, "a[3:5]"), f"{array[3:5]}\n")
+        self.assertIn(name, self.grid.mcomp("array", "show", "-s", "newest", "a").stderr.decode())
+        self.assertEqual(json.loads(self.show("--json", "-s", "best", "a"))["snapshot"], name)
         self.check_statistics(self.web.json("summary", name="a", at=name)["fields"][0], array["id"])
 
     def test_a_time_that_the_journal_covers(self):
@@ -309,6 +311,8 @@ class Arrays(ShowCase):
             ("a[::0]", "cannot be 0"),
             ("a[1:2:3:4]", "not a valid index"),
             ("a[..., ...]", "not a valid index"),
+            ("a[1][2]", "write [1, 2] instead"),
+            ("a[[1,2]]", "not a valid index"),
             ("a[:]", "mcomp save --npy"),
             ("plain", "is no array"),
             ("nothing[1]", "no region"),
@@ -377,10 +381,11 @@ class Tables(ShowCase):
         self.assertRegex(self.show("t[1:]"), r"^ids \[100 200 300 \.\.\. 199700 199800 199900\]\n")
         found = json.loads(self.show("--json", "t[:101]"))
         self.assertEqual((found["row_ids"], found["elements"]), (["0", "100"], [["0.0", "1.0"], ["2.0", "3.0"]]))
-        page = self.web.json("elements", name="dict/t", table=1, index="149,950")
+        page = self.web.json("elements", name="dict/t", table=1, index="149950")
         self.assertEqual(page["row_ids"], {"1484": "148400", "1500": "150000", "1516": "151600"})
         self.grid.mcomp("snapshot", "now")
         for options in ([], ["-s", "newest"]):
+            self.assertIn(b"mcomp table show", self.grid.mcomp("array", "show", "t", *options, check=False).stderr)
             for argument, text in (
                 ("t[1]", "no row with this id"),
                 ("t[ana]", "id of type int64"),

@@ -47,6 +47,7 @@ struct show_request {
     const char *region; /* its stored name */
     const char *index;  /* "" for the summary */
     bool is_table;
+    bool is_chained; /* the index follows a bracket, as in NAME[1][2] */
 };
 
 /* ---- the summary ---- */
@@ -212,6 +213,30 @@ static json_t *widen_numbers(json_t *json)
     return json_incref(json);
 }
 
+static enum mcomp_status open_array(const struct cli *cli, struct array *array, struct mcomp *grid,
+                                    struct snapshot_reader *reader, const char *name, struct err *err)
+{
+    return reader ? array_open_in_snapshot(array, reader, name, err)
+                  : array_open(array, grid, name, cli_timeout_ms(cli), err);
+}
+
+/** Adds advice to the error for a name that was not found, if it is a table's or looks like a chained index. */
+static void explain_missing(const struct cli *cli, struct mcomp *grid, struct snapshot_reader *reader,
+                            const struct show_request *request, struct err *err)
+{
+    char name[sizeof REGION_DICT_PREFIX + MCOMP_REGION_NAME_BYTES];
+    struct array array;
+    struct err cause;
+    if (request->is_chained) {
+        err_append(err, "; for several axes, write [1, 2] instead of [1][2]");
+    } else if (!request->is_table) {
+        snprintf(name, sizeof name, REGION_DICT_PREFIX "%s", request->region);
+        if (open_array(cli, &array, grid, reader, name, &cause) == MCOMP_FAILED_PRECONDITION)
+            *err = cause;
+        array_close(&array);
+    }
+}
+
 /** Shows an array or table in `reader`, or else in `grid`. Sets *json for --json. */
 static enum mcomp_status show(const struct cli *cli, struct mcomp *grid, struct snapshot_reader *reader,
                               const struct show_request *request, json_t **json, struct err *err)
@@ -220,8 +245,9 @@ static enum mcomp_status show(const struct cli *cli, struct mcomp *grid, struct 
     struct array array;
     enum mcomp_status status = request->is_table
                                    ? array_open_table(&array, grid, reader, name, index, cli_timeout_ms(cli), err)
-                               : reader ? array_open_in_snapshot(&array, reader, name, err)
-                                        : array_open(&array, grid, name, cli_timeout_ms(cli), err);
+                                   : open_array(cli, &array, grid, reader, name, err);
+    if (status == MCOMP_NOT_FOUND)
+        explain_missing(cli, grid, reader, request, err);
     if (status == MCOMP_OK)
         status = index[0] ? show_elements(cli, &array, index, json, err) : show_summary(cli, &array, json, err);
     array_close(&array);
@@ -242,10 +268,15 @@ static enum cli_exit open_and_show(const struct cli *cli, const char *snapshot, 
                                                                    : CLI_FAILED;
     if (code != CLI_DONE)
         return code;
-    if (show(cli, grid, reader, request, &json, &err) != MCOMP_OK)
+    if (snapshot && !cli->json && strcmp(snapshot, argument.name) != 0)
+        cli_message(cli, "using snapshot %s", argument.name);
+    if (show(cli, grid, reader, request, &json, &err) != MCOMP_OK) {
         code = snapshot ? snapshot_argument_fail(cli, &argument, &err) : cli_fail_err(cli, &err);
-    else if (cli->json)
+    } else if (cli->json) {
+        if (snapshot)
+            json_object_set_new(json, "snapshot", output_json_text(argument.name));
         code = cli_json_done(cli, output_json(widen_numbers(json)));
+    }
     json_decref(json);
     snapshot_reader_close(reader);
     snapshot_argument_close(&argument);
@@ -259,6 +290,9 @@ static char *find_index(char *text, bool is_table)
     char *bracket = strchr(text, '[');
     while (bracket && !(is_table && (bracket[1] == '"' || bracket[1] == '\'')) && strchr(bracket + 1, '['))
         bracket = strchr(bracket + 1, '[');
+    /* A list, as in NAME[[1, 2]], belongs to the index, which is then refused. */
+    if (bracket && bracket > text && bracket[-1] == '[' && strstr(bracket, "]]"))
+        bracket--;
     return bracket;
 }
 
@@ -271,7 +305,9 @@ static enum cli_exit run(const struct cli *cli, const struct show_settings *sett
     const bool has_index = bracket && end[-1] == ']';
     if (has_index)
         *bracket = end[-1] = '\0';
-    const struct show_request request = {name_argument_encode(name), has_index ? bracket + 1 : "", is_table};
+    const bool is_chained = has_index && bracket > name && bracket[-1] == ']';
+    const struct show_request request = {name_argument_encode(name), has_index ? bracket + 1 : "", is_table,
+                                         is_chained};
     const enum cli_exit code = is_table && !name_encode(name, stored)
                                    ? cli_quit(cli, CLI_USAGE, "that is not a name for a table: " NAME_RULE_TEXT)
                                    : open_and_show(cli, settings->snapshot, &request);
