@@ -35,8 +35,6 @@ static const struct list_endpoint lists[] = {
      .cache_ms = 1000},
     {.path = "/api/log-status", .word = {"log", "status"}, .operand = {"name"}, .cache_ms = 1000},
     {.path = "/api/lock", .word = {"lock", "list"}, .operand = {"name"}, .cache_ms = 1000},
-    {.path = "/api/retry", .word = {"jobs", "retry"}, .operand = {"name", "number"}, .modifies_grid = true},
-    {.path = "/api/remove-failed", .word = {"jobs", "remove"}, .operand = {"name", "number"}, .modifies_grid = true},
     {.path = "/api/snapshot", .word = {"snapshot", "now"}, .modifies_grid = true},
     {.path = "/api/restore",
      .word = {"snapshot", "restore"},

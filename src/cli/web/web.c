@@ -422,16 +422,41 @@ static enum MHD_Result handle_reader(struct web *web, struct MHD_Connection *con
     return send_result(connection, code, json, &err);
 }
 
-/** Selects a queue's failed jobs, or retries or removes such a selection. */
-static enum MHD_Result handle_failed_jobs(struct web *web, struct MHD_Connection *connection, bool changes,
-                                          bool removes)
+struct job_endpoint {
+    const char *path;
+    enum { JOBS_SELECT, JOBS_CHANGE_SELECTION, JOBS_CHANGE_ONE } action;
+    bool removes;
+};
+
+static const struct job_endpoint *find_job_endpoint(const char *path)
+{
+    static const struct job_endpoint endpoints[] = {
+        {"/api/select-failed", JOBS_SELECT, false},
+        {"/api/retry-all-failed", JOBS_CHANGE_SELECTION, false},
+        {"/api/remove-all-failed", JOBS_CHANGE_SELECTION, true},
+        {"/api/retry", JOBS_CHANGE_ONE, false},
+        {"/api/remove-failed", JOBS_CHANGE_ONE, true},
+    };
+    for (size_t i = 0; i < sizeof endpoints / sizeof *endpoints; i++)
+        if (strcmp(path, endpoints[i].path) == 0)
+            return &endpoints[i];
+    return NULL;
+}
+
+static enum MHD_Result handle_failed_jobs(struct web *web, struct MHD_Connection *connection,
+                                          const struct job_endpoint *endpoint)
 {
     const struct web_query query = {lookup_parameter, connection, NULL};
+    struct mcomp *grid = web->options.grid;
     json_t *json = NULL;
     struct err err;
-    enum mcomp_status code = changes
-                                 ? failed_jobs_change(&web->selections, web->options.grid, &query, removes, &json, &err)
-                                 : failed_jobs_select(&web->selections, web->options.grid, &query, &json, &err);
+    enum mcomp_status code;
+    if (endpoint->action == JOBS_SELECT)
+        code = failed_jobs_select(&web->selections, grid, &query, &json, &err);
+    else if (endpoint->action == JOBS_CHANGE_SELECTION)
+        code = failed_jobs_change(&web->selections, grid, &query, endpoint->removes, &json, &err);
+    else
+        code = failed_jobs_change_one(grid, &query, endpoint->removes, &json, &err);
     response_cache_invalidate(&web->responses);
     return send_result(connection, code, json, &err);
 }
@@ -521,10 +546,8 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
                                          bool is_post)
 {
     const struct list_endpoint *list = list_endpoint_find(path);
-    const bool removes_jobs = strcmp(path, "/api/remove-all-failed") == 0;
-    const bool changes_jobs = removes_jobs || strcmp(path, "/api/retry-all-failed") == 0;
-    const bool selects_jobs = strcmp(path, "/api/select-failed") == 0;
-    const bool needs_write = (list && list->modifies_grid) || changes_jobs || selects_jobs;
+    const struct job_endpoint *jobs = find_job_endpoint(path);
+    const bool needs_write = (list && list->modifies_grid) || jobs;
     if (needs_write && !web->options.write)
         return send_error(connection, MHD_HTTP_FORBIDDEN,
                           "this page is read-only: 'mcomp web --write' lets it change something");
@@ -532,8 +555,8 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
         return send_error(connection, MHD_HTTP_METHOD_NOT_ALLOWED, "use GET to read, and POST to change something");
     if (list)
         return handle_list(web, connection, list);
-    if (selects_jobs || changes_jobs)
-        return handle_failed_jobs(web, connection, changes_jobs, removes_jobs);
+    if (jobs)
+        return handle_failed_jobs(web, connection, jobs);
     for (size_t i = 0; i < sizeof readers / sizeof *readers; i++)
         if (strcmp(path, readers[i].path) == 0)
             return handle_reader(web, connection, readers[i].read);

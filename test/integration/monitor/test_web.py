@@ -383,9 +383,11 @@ class Api(unittest.TestCase):
                     [post(path, read_only)[0], post(path, origin="example.org")[0], web.ask(f"/api/{path}")[0]],
                     [403, 403, 405],
                 )
+            token = web.json("rows", kind="jobs", name="mails", id=1)["rows"][0]["token"]
+            self.assertEqual(post("remove-failed?name=mails&number=1")[0], 400)
             self.assertEqual(
-                [post(f"remove-failed?name=mails&number={number}")[0] for number in (4, "", "--all", 1)],
-                [502, 502, 502, 200],
+                [post(f"remove-failed?name=mails&number={number}&token={token}")[0] for number in (4, "", "--all", 1)],
+                [503, 400, 400, 200],
             )
             self.assertEqual(states(), {"2": "failed", "3": "failed", "4": "waiting"})
             first, stale = (json.loads(post("select-failed?name=mails")[1])["selection"] for _ in range(2))
@@ -396,6 +398,14 @@ class Api(unittest.TestCase):
             last = json.loads(post("select-failed?name=mails")[1])["selection"]
             self.assertEqual(json.loads(post(f"remove-all-failed?selection={last}")[1])["removed"], 2)
             self.assertEqual(list(states().values()), ["waiting"])
+            grid.mcomp("jobs", "drop", "mails")
+            grid.mcomp("jobs", "put", "mails", "successor", "--attempts", 1)
+            fail(1)
+            for path in ("retry", "remove-failed"):
+                self.assertIn(b"nothing was changed", post(f"{path}?name=mails&number=1&token={token}")[1])
+            (row,) = web.json("rows", kind="jobs", name="mails", id=1)["rows"]
+            self.assertEqual(post(f"retry?name=mails&number=1&token={row['token']}")[0], 200)
+            self.assertEqual(states(), {"1": "waiting"})
 
     def test_outage_is_recorded_and_leaves_no_stale_responses(self) -> None:
         with Grid(segment_size="4MiB") as grid, Web(grid) as web:

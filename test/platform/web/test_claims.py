@@ -100,6 +100,16 @@ class Claims(SharedBrowserCase):
         self.see(page, "jobs were removed")
         self.assertEqual(self.count_failed(), 20)
 
+    def test_remove_spares_a_job_that_has_failed_again(self):
+        page = self.open_failed_jobs(1)
+        self.press(page, "Remove")
+        self.grid.mcomp("jobs", "retry", "mails", 1)
+        self.grid.mcomp("jobs", "work", "mails", "--count", 1, "--", "sh", "-c", "echo again >&2; exit 1")
+        self.see(page, "again")
+        self.confirm(page)
+        self.see(page, "nothing was changed", where="problem")
+        self.assertEqual(self.count_failed(), 1)
+
     def test_a_double_click_retries_one_job(self):
         page = self.open_failed_jobs(3)
         # The second click comes as soon as the next job has moved under the pointer. The page's clock stands still.

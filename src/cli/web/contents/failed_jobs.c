@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/random.h"
+#include "base/units.h"
 #include "mcomp_jobs.h"
 
 #define TIMEOUT_MS 10000u
@@ -140,24 +141,57 @@ static void change_jobs(struct mcomp_queue *queue, const struct job_selection *s
     }
 }
 
-enum mcomp_status failed_jobs_change(struct job_selection_table *table, struct mcomp *grid,
-                                     const struct web_query *query, bool removes, json_t **json, struct err *err)
+static enum mcomp_status change_selection(struct mcomp *grid, const struct job_selection *selection, bool removes,
+                                          json_t **json, struct err *err)
 {
-    const char *id = query_get(query, "selection"), *verb = removes ? "removed" : "retried";
-    struct job_selection *selection = id ? take_selection(table, id) : NULL;
+    const char *verb = removes ? "removed" : "retried";
     struct job_change change = {0};
     struct mcomp_queue *queue;
-    if (!selection)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "this confirmation has expired, so nothing was changed: try again");
     if (mcomp_queue_open(grid, &queue, &change.error) == MCOMP_OK) {
         change_jobs(queue, selection, removes, &change);
         mcomp_queue_close(queue);
     }
     *json = json_pack("{s:I, s:I}", verb, (json_int_t)change.changed, "skipped",
                       (json_int_t)(selection->count - change.changed));
-    free_selection(selection);
     if (change.error.status != MCOMP_OK)
         return err_set(err, change.error.status, "at least %zu were %s, and then: %s", change.changed, verb,
                        change.error.text);
     return MCOMP_OK;
+}
+
+enum mcomp_status failed_jobs_change(struct job_selection_table *table, struct mcomp *grid,
+                                     const struct web_query *query, bool removes, json_t **json, struct err *err)
+{
+    const char *id = query_get(query, "selection");
+    struct job_selection *selection = id ? take_selection(table, id) : NULL;
+    if (!selection)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "this confirmation has expired, so nothing was changed: try again");
+    const enum mcomp_status status = change_selection(grid, selection, removes, json, err);
+    free_selection(selection);
+    return status;
+}
+
+static bool require_number(const struct web_query *query, const char *name, uint64_t *number, struct err *err)
+{
+    const char *text = query_require(query, name, err);
+    return text && units_parse_integer(text, number, err) == MCOMP_OK;
+}
+
+enum mcomp_status failed_jobs_change_one(struct mcomp *grid, const struct web_query *query, bool removes, json_t **json,
+                                         struct err *err)
+{
+    struct selected_job job;
+    struct job_selection selection = {.job = &job, .count = 1};
+    struct mcomp_error error;
+    const char *name = query_require(query, "name", err);
+    if (!name || !require_number(query, "number", &job.number, err) || !require_number(query, "token", &job.token, err))
+        return err->code;
+    if (mcomp_jobs_open(grid, name, &(struct mcomp_jobs_options){.must_exist = 1}, &selection.jobs, TIMEOUT_MS,
+                        &error) != MCOMP_OK)
+        return err_set(err, error.status, "%s", error.text);
+    const enum mcomp_status status = change_selection(grid, &selection, removes, json, err);
+    mcomp_jobs_close(selection.jobs);
+    if (status == MCOMP_OK && json_integer_value(json_object_get(*json, "skipped")))
+        return err_set(err, MCOMP_NOT_FOUND, "it was retried, removed or replaced meanwhile, so nothing was changed");
+    return status;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Retries or removes "all failed jobs" of a queue: exactly those that were counted when the user was asked. */
+/** Retries or removes failed jobs of a queue: exactly those that the user saw, or that were counted for the user. */
 #ifndef CLI_WEB_FAILED_JOBS_H
 #define CLI_WEB_FAILED_JOBS_H
 
@@ -37,5 +37,11 @@ MUST_CHECK enum mcomp_status failed_jobs_select(struct job_selection_table *tabl
 MUST_CHECK enum mcomp_status failed_jobs_change(struct job_selection_table *table, struct mcomp *grid,
                                                 const struct web_query *query, bool removes, json_t **json,
                                                 struct err *err);
+
+/** Retries or removes the job that the parameters `name`, `number` and `token` identify, as rows.h lists it. Returns
+ * the same as failed_jobs_change(). Errors: INVALID_ARGUMENT; NOT_FOUND if anything has happened to the job since it
+ * was listed; those of mcomp_jobs_open() and mcomp_jobs_done(). */
+MUST_CHECK enum mcomp_status failed_jobs_change_one(struct mcomp *grid, const struct web_query *query, bool removes,
+                                                    json_t **json, struct err *err);
 
 #endif

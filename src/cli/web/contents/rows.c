@@ -209,6 +209,7 @@ static void add_details(struct job_scan *scan, json_t *row, const struct mcomp_j
         json_object_set_new(row, "error",
                             values_to_json_text(info->error, strlen(info->error), scan->page->value_limit));
         json_object_set_new(row, "failed_at_ms", json_integer((json_int_t)info->failed_at_ms));
+        json_object_set_new(row, "token", number_text(info->job.token));
     }
 }
 

@@ -24,10 +24,11 @@ struct rows_query {
  * again.
  *
  *  dict  in scan order. Rows have "key" and "left_ms", and a limiter's have "calls_left" if `limit` and `period` are
- * given. jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". Failed jobs
- * have "error" and "failed_at_ms", which are empty and 0 if unknown. They, and a job selected by `id`, may have
- *        "job_key". "counts" has the number of jobs in each state. If the queue is too long to scan, "scanned" is the
- *        number of jobs that were considered besides the failed ones, which are always complete.
+ *        given.
+ *  jobs  failed, taken, waiting, then delayed jobs, each by number. Rows have "state" and "attempts". Failed jobs have
+ *        "token", and "error" and "failed_at_ms", which are empty and 0 if unknown. They, and a job selected by `id`,
+ *        may have "job_key". "counts" has the number of jobs in each state. If the queue is too long to scan,
+ *        "scanned" is the number of jobs that were considered besides the failed ones, which are always complete.
  *  log   newest first. Rows have "time_ms". "first" and "last" are the numbers of the log's entries. */
 struct web_response rows_build_response(void *query);
 

@@ -333,9 +333,9 @@ function createJobActions(name, list) {
             list.redraw();
         }, SETTLE_MS);
     };
-    const change = (/** @type {keyof typeof VERBS} */ action, /** @type {string} */ number) =>
+    const change = (/** @type {keyof typeof VERBS} */ action, /** @type {any} */ {id: number, token}) =>
         run(`${VERBS[action].doing} job ${number}`, `Job ${number}`, async () => {
-            await post(VERBS[action].path, {name, number}).finally(list.reload);
+            await post(VERBS[action].path, {name, number, token}).finally(list.reload);
             return `Job ${number} was ${VERBS[action].done}.`;
         });
     const changeAll = (/** @type {keyof typeof VERBS} */ action, /** @type {string} */ selection) =>
@@ -358,12 +358,12 @@ function createJobActions(name, list) {
         bulk.hidden = failed === 0;
         for (const button of bulk.children) Object.assign(button, access(false));
     };
-    const cells = (/** @type {string} */ number) => [
+    const cells = (/** @type {any} */ job) => [
         {
             text: "Retry",
             ...access(),
             go: () => {
-                void change("retry", number);
+                void change("retry", job);
             },
         },
         {
@@ -371,11 +371,11 @@ function createJobActions(name, list) {
             ...access(),
             go: () => {
                 confirmChange(
-                    `Remove job ${number}?`,
+                    `Remove job ${job.id}?`,
                     "It is deleted with its value and error, and never runs.",
                     "Remove",
                     () => {
-                        void change("remove", number);
+                        void change("remove", job);
                     },
                 );
             },
@@ -410,7 +410,7 @@ function createJobListing(query, restart, reload, redraw) {
         return job.state !== "failed"
             ? [{key: job.id, cells: [...cells, "", ""]}]
             : [
-                  {key: job.id, cells: [...cells, ...actions.cells(job.id)]},
+                  {key: job.id, cells: [...cells, ...actions.cells(job)]},
                   {key: `${job.id} failure`, cells: [{...open(failureText(job).replace(/\s*\n\s*/g, " ")), span: 6}]},
               ];
     };
