@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/web/contents/array_diff.h"
 
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,7 +14,8 @@ struct differ {
     struct array before, after;
     uint64_t row_elements;
     uint64_t changed, changed_rows, last_row;
-    json_t *ranges, *values;
+    uint64_t not_finite; /* number of values that were finite, and no longer are */
+    json_t *ranges, *values, *first_not_finite;
     json_t *range; /* borrowed; the range that ends with `last_row`, or NULL if it is not listed */
 };
 
@@ -40,11 +42,26 @@ static void count_row(struct differ *differ, uint64_t row)
     differ->changed_rows++;
 }
 
+/** Describes the change of a field's value with this number, in the element at `position`. */
+static json_t *value_json(const struct array *array, const struct array_field *field, uint64_t position,
+                          uint64_t number, const uint8_t *before, const uint8_t *after)
+{
+    char index[ARRAY_INDEX_BYTES];
+    return json_pack("{s:s, s:o, s:o, s:o}", "index",
+                     array_format_index(array->info.shape, array->info.dimensions, position, index), "field",
+                     array_value_name_json(field, number), "before", element_json(&field->type, before, TEXT_BYTES_MAX),
+                     "after", element_json(&field->type, after, TEXT_BYTES_MAX));
+}
+
+static bool stops_being_finite(const struct element_type *type, const uint8_t *before, const uint8_t *after)
+{
+    return element_is_numeric(type) && !isfinite(element_get(type, after)) && isfinite(element_get(type, before));
+}
+
 /** Counts an element whose bytes differ, unless only its padding does, and lists its values while there is space. */
 static void add_element(struct differ *differ, uint64_t position, const uint8_t *before, const uint8_t *after)
 {
     const struct array *array = &differ->after;
-    char index[ARRAY_INDEX_BYTES];
     bool differs = false;
     for (const struct array_field *field = array->field; field < array->field + array->fields; field++) {
         for (uint64_t i = 0; i < field->count; i++) {
@@ -52,15 +69,11 @@ static void add_element(struct differ *differ, uint64_t position, const uint8_t 
             if (memcmp(before + offset, after + offset, field->type.bytes) == 0)
                 continue;
             differs = true;
-            if (json_array_size(differ->values) == DETAILS_MAX)
-                break;
-            json_array_append_new(
-                differ->values,
-                json_pack("{s:s, s:o, s:o, s:o}", "index",
-                          array_format_index(array->info.shape, array->info.dimensions, position, index), "field",
-                          array_value_name_json(field, i), "before",
-                          element_json(&field->type, before + offset, TEXT_BYTES_MAX), "after",
-                          element_json(&field->type, after + offset, TEXT_BYTES_MAX)));
+            if (json_array_size(differ->values) < DETAILS_MAX)
+                json_array_append_new(differ->values,
+                                      value_json(array, field, position, i, before + offset, after + offset));
+            if (stops_being_finite(&field->type, before + offset, after + offset) && differ->not_finite++ == 0)
+                differ->first_not_finite = value_json(array, field, position, i, before + offset, after + offset);
         }
     }
     differ->changed += differs;
@@ -114,10 +127,11 @@ static enum mcomp_status add_differences(struct differ *differ, const struct cha
     differ->ranges = json_array();
     differ->values = json_array();
     const enum mcomp_status status = compare_elements(differ, changes, elements, err);
-    json_object_update_new(json,
-                           json_pack("{s:I, s:I, s:I, s:o, s:o}", "elements", (json_int_t)elements, "changed",
-                                     (json_int_t)differ->changed, "changed_rows", (json_int_t)differ->changed_rows,
-                                     "ranges", differ->ranges, "values", differ->values));
+    json_object_update_new(json, json_pack("{s:I, s:I, s:I, s:o, s:o, s:I, s:o?}", "elements", (json_int_t)elements,
+                                           "changed", (json_int_t)differ->changed, "changed_rows",
+                                           (json_int_t)differ->changed_rows, "ranges", differ->ranges, "values",
+                                           differ->values, "not_finite", (json_int_t)differ->not_finite,
+                                           "first_not_finite", differ->first_not_finite));
     return status;
 }
 

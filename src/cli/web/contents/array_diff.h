@@ -13,6 +13,8 @@
  *      "changed", "changed_rows"
  *      "ranges"           [[first row, last row]] of the first changed rows
  *      "values"           [{"index": TEXT, "field": TEXT, "before": TEXT, "after": TEXT}] of the first changes
+ *      "not_finite"       number of values that were finite, and no longer are
+ *      "first_not_finite" the first of them, like an item of "values", or null
  *
  *  The caller releases *json. Errors: those of array_open() and array_read(). */
 MUST_CHECK enum mcomp_status array_diff(const struct past_state_pair *moments, const char *name, json_t **json,

@@ -209,6 +209,15 @@ function describeRows(ranges, rows) {
     return `In ${exact(rows)} ${rows === 1 ? "row" : "rows"}: ${list}${more ? `, and ${exact(more)} more` : ""}.`;
 }
 
+/** Returns the index and field of an array's changed value. @param {any} value */
+const nameValue = ({index, field}) => `[${index}] ${field}`.trim();
+
+/** Says how many values are no longer finite, since the listed changes may not include them. @param {any} changes */
+const describeNotFinite = ({not_finite, first_not_finite: first}) =>
+    first
+        ? ` ▲ No longer finite: ${exact(not_finite)}, first ${escapeText(`${first.after} at ${nameValue(first)}`)}.`
+        : "";
+
 /** Fills the table of changed values. @param {any} parts @param {string[][]} rows each with an index and two values */
 function fillValues(parts, rows) {
     fillTable(
@@ -224,7 +233,7 @@ function fillValues(parts, rows) {
 /** Lists the changed elements of an array. Returns false if the region is no array at either moment.
  *  @param {any} parts @param {string} name */
 async function fillElements(parts, name) {
-    const {before, after, comparable, elements, changed, changed_rows, ranges, values} = await fetchCached(
+    const {before, after, comparable, elements, changed, changed_rows, ranges, values, ...rest} = await fetchCached(
         "array-changes",
         {...comparisonParams(), name},
     );
@@ -241,13 +250,13 @@ async function fillElements(parts, name) {
     setText(parts.found, `${exact(changed)} of ${exact(elements)} elements ${changed === 1 ? "differs" : "differ"}`);
     setText(
         parts.about,
-        `${shapes && `${shapes}Only the rows of both are compared. `}${changed ? describeRows(ranges, changed_rows) : ""}`,
+        `${shapes && `${shapes}Only the rows of both are compared. `}${changed ? describeRows(ranges, changed_rows) : ""}${describeNotFinite(rest)}`,
     );
     const listed = new Set(values.map((/** @type {any} */ value) => value.index)).size;
     setText(parts.remark, changed > listed ? `These are the first ${listed}.` : "");
     fillValues(
         parts,
-        values.map((/** @type {any} */ value) => [`[${value.index}] ${value.field}`.trim(), value.before, value.after]),
+        values.map((/** @type {any} */ value) => [nameValue(value), value.before, value.after]),
     );
     return true;
 }
