@@ -40,7 +40,8 @@ enum mcomp_status input_parse_time(struct mcomp *grid UNUSED, const struct web_q
     uint64_t utc_ns = 0;
     if (!text || !zone)
         return err->code;
-    for (size_t i = 0; i < sizeof joints / sizeof *joints; i++) {
+    const bool is_blank = !text[strspn(text, " \t")]; /* with a joint, that would be midnight */
+    for (size_t i = 0; i < sizeof joints / sizeof *joints && !is_blank; i++) {
         /* "Z" fits only after a time without a zone, whereas an offset would also fit after "UTC". */
         if (snprintf(zoned, sizeof zoned, "%s%sZ", text, joints[i]) < (int)sizeof zoned &&
             past_time_parse(zoned, now_ns + ZONES_NS, &utc_ns, err) == MCOMP_OK &&

@@ -91,6 +91,17 @@ class Claims(SharedBrowserCase):
         page.run("document.getElementById('compare').click()")
         page.wait(f"{TEXT.format('problem')}.includes('A is the grid at')", "the warning")
 
+    def test_now_is_the_present_in_a_comparison(self):
+        grid = self.enterContext(Journaled(segment_size="4MiB", snapd=True))
+        load_array(grid, "weights", np.ones(1000))
+        take(grid)
+        page = self.open(grid)
+        self.see(page, "Click the line", where="hint")
+        load_array(grid, "weights", np.where(np.arange(1000) == 900, np.nan, 2))
+        self.search(page, "@newest .. @now")
+        self.press(page, "weights")
+        self.see(page, "1,000 of 1,000 elements differ", "No longer finite: 1, first nan at [900].")
+
     def test_remove_all_removes_only_the_jobs_that_it_counted(self):
         page = self.open_failed_jobs(3)
         self.press(page, "Remove all failed")
@@ -235,6 +246,18 @@ class Input(SharedBrowserCase):
             page.wait("location.hash.includes('.mcsnap')", f"the snapshot of {text}")
             self.search(page, "@now")
             page.wait("!location.hash.includes('at=')", "the present")
+
+    def test_a_time_is_not_replaced_by_another(self):
+        for text, problem in (
+            ("@newest .. @now", "needs a journal"),
+            ("@newest ..", "with two times"),
+            ("@", "Write a time as"),
+            ("@-1s .. @-1h", "the earlier time first"),
+            ("@-3h .. @-2h .. @-1h", "with two times"),
+        ):
+            self.search(self.page, text)
+            self.see(self.page, problem, where="problem")
+            self.assertNotIn("at=", self.page.run("location.hash"))
 
     def test_a_shape_is_exact(self):
         self.show("long", "uint8, 999,999")

@@ -7,6 +7,12 @@ import {errorText, hex} from "./text.js";
 import {findMoment, showMoments} from "./time.js";
 
 let restoring = 0; // number of calls of restore() in progress
+let link_problem = ""; // the last message about a link whose moment could not be shown
+
+/** Removes that message from the banner, since it describes only the view that the link led to. */
+function clearLinkProblem() {
+    if (grid.problems.get("action") === link_problem) setProblem("action", "");
+}
 
 function encodeView() {
     const {tab, region, index, field, address} = shown,
@@ -42,14 +48,18 @@ async function restore() {
         is_valid = Number.isInteger(address) && address >= 0 && address < grid.total;
     if (values.has("token")) return; // the page is about to reload
     restoring++;
+    clearLinkProblem();
     try {
         const [to, from] = await Promise.all(
             [values.get("at"), values.get("from")].map(async (name) => (name ? findMoment(name) : null)),
         );
         if (hash === location.hash) showMoments(to, to && from);
     } catch (error) {
-        showMoments(null, null);
-        setProblem("action", `${errorText(error)} The present is shown instead.`);
+        if (hash === location.hash) {
+            showMoments(null, null);
+            link_problem = `${errorText(error)} The present is shown instead.`;
+            setProblem("action", link_problem);
+        }
     }
     if (hash === location.hash) {
         Object.assign(shown, {
@@ -68,7 +78,11 @@ async function restore() {
 
 export function initLocation() {
     panelCallbacks.changed = record;
-    listen((what) => what === "moment" && record());
+    listen((what) => {
+        if (what !== "moment") return;
+        clearLinkProblem();
+        record();
+    });
     globalThis.addEventListener("popstate", () => void restore());
     if (location.hash.length > 1) void restore();
 }

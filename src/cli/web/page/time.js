@@ -281,7 +281,9 @@ async function parseTime(text) {
 export async function findMoment(text) {
     const name = text.replace(/^@\s*/, ""),
         isNamed = (/** @type {Moment} */ moment) => moment.file === name || moment.labels?.includes(name);
-    if (!snapshots.is_known || (/^[a-z]/i.test(name) && !moments.some(isNamed))) await loadSnapshots();
+    // a label may have moved since the list was loaded
+    if (!snapshots.is_known || (/^[a-z]/i.test(name) && !moments.some(({file}) => file === name)))
+        await loadSnapshots();
     const named = name === "newest" ? snapshots.newest_first[0] : snapshots.newest_first.find(isNamed);
     if (named) return named;
     if (name.endsWith(".mcsnap")) throw new Error(`The nodes have no snapshot ${escapeText(name)}`);
@@ -291,18 +293,32 @@ export async function findMoment(text) {
     return moments.findLast((moment) => moment.ms >= ms && moment.ms < ms + precision_ms) ?? momentAt(ms);
 }
 
+/** @param {string} text */
+const isNow = (text) => /^@?\s*now$/i.test(text);
+
+/** Like findMoment(), for one end of a comparison. Only a journal can hold the present still. @param {string} text */
+async function findEnd(text) {
+    if (!isNow(text)) return findMoment(text);
+    if (hasJournal()) return momentAt(await parseTime("now"));
+    throw new Error(
+        `Comparing with @now needs a journal${journal.problem ? " that can be read" : ""}: take a snapshot, and write @newest`,
+    );
+}
+
 /** Shows the grid as it was at a time, or "now", or compares "A .. B". Throws if the text is invalid.
  *  @param {string} text */
 export async function goTo(text) {
-    const texts = text.split(/\s*(?:\.\.|→)\s*/, 2),
-        [first, second] = await Promise.all(texts.map(async (one) => (/^@?now$/.test(one) ? null : findMoment(one))));
+    const texts = text.split(/\s*(?:\.\.|→)\s*/);
     if (texts.length === 1) {
-        if (first) moveHandle(first);
-        else goToNow();
+        if (isNow(text)) goToNow();
+        else moveHandle(await findMoment(text));
         return;
     }
-    const [from, to] = [first ?? latestMoment(), second ?? latestMoment()];
-    if (!from || !to) throw new Error("There is no snapshot or journal to compare with");
+    if (texts.length > 2 || texts.includes(""))
+        throw new Error("Write a comparison with two times, as in @16:40 .. @16:44");
+    const [from, to] = await Promise.all(texts.map(findEnd));
+    if (from.ms > to.ms)
+        throw new Error(`Write the earlier time first: ${dateTime(from.ms)} is after ${dateTime(to.ms)}`);
     showMoments(to, from);
     timelineCallbacks.compared();
 }
