@@ -106,7 +106,7 @@ class Arrays(SharedBrowserCase):
         self.see(page, "table, ", "of 128 × float32", 'first at ["user, 0400"]')
         page.click(*page.run(FIND_COLOUR % ORANGE)[:2])
         page.wait(f"/^user, 04..[|]0.0$/.test({FIRST_CELLS})", "a zero row")
-        self.search(page, 'dict/users["user, 1000", 5]')
+        self.search(page, 'users["user, 1000", 5]')
         self.wait_for_element(ids[1000], weights[1000, 5].astype(str))
         self.press(page, "↓ Next rows")
         self.wait_for_element(ids[1016], weights[1016, 5].astype(str))
@@ -157,6 +157,19 @@ class Arrays(SharedBrowserCase):
         page.wait("!window.is_old && document.querySelectorAll('#tabs button').length === 4")
         page.run("location.hash = 'at=lost.mcsnap'")
         self.see(page, "no snapshot lost.mcsnap", where="problem")
+        page.run("location.hash = 'at=newest'")
+        page.wait("document.getElementById('banner').hidden", "the end of the warning")
+
+    def test_a_click_near_a_thin_mark_leads_to_the_zero_row(self):
+        grid, weights = self.enterContext(Grid(segment_size="4MiB")), np.ones((120000, 2), "f4")
+        weights[100001] = 0
+        load_array(grid, "weights", weights)
+        page = self.open(grid)
+        self.open_region(page, "weights")
+        self.see(page, "first at [100001]")
+        x, y, _ = page.run(FIND_COLOUR % ORANGE)
+        page.click(x, y - 4)
+        self.wait_for_element(100001, "0.0")
 
     def test_with_tls_and_a_user_with_names(self):
         self.enterContext(unittest.mock.patch.dict(os.environ))

@@ -203,20 +203,17 @@ class Input(SharedBrowserCase):
         self.open_region(self.page, name)
         self.see(self.page, *texts)
 
-    def test_an_index_may_have_separators(self):
+    def test_a_comma_in_an_index_separates_axes(self):
         self.show("weights", "Index")
-        for text, row in (
-            ("150,000", 150000),
-            ("150 001", 150001),
-            ("150.002", 150002),
-            ("150,503", 150503),
-            ("150,1", 150),
-        ):
+        for text, problem in (("150,000", "without separators"), ("1,200", "out of bounds for axis 1")):
+            self.enter(self.page, INDEX, text)
+            self.see(self.page, problem)
+        for text, row in (("150000", 150000), ("150 001", 150001), ("150.002", 150002), ("150,1", 150)):
             self.enter(self.page, INDEX, text)
             wait_until(
                 lambda row=row: [one[0] for one in self.cells(self.page, "Elements")[:1]] == [str(row)], what=text
             )
-            self.see(self.page, f"from row {row:,}")
+            self.see(self.page, f"from row {row}")
 
     def test_an_address_is_typed_on_the_map(self):
         self.tab(self.page, "Map")
@@ -273,7 +270,7 @@ class Input(SharedBrowserCase):
 
     def test_all_fields_of_a_record_are_reachable(self):
         self.show("paths", "pts.x[2]", "pts.y[2]", "('pts', [('x', '<f4'), ('y', '<f4')], (3,))")
-        self.show("samples", "columns 0 to 7 of 129")
+        self.show("samples", "columns 0 to 7 of 129", "first at [0] vector[0]")
         self.enter(self.page, INDEX, "0, 120")
         self.see(self.page, "vector[127]")
         self.press(self.page, "Next columns ›")

@@ -93,14 +93,15 @@ struct element_page {
     struct err failure;
 };
 
-/** Copies an index without brackets around it. With `joins_digits`, leaves out what may separate thousands. */
+/** Copies an index without brackets around it. With `joins_digits`, leaves out what may separate thousands,
+ *  except for commas, which always separate axes. */
 static void clean_index(const char *text, bool joins_digits, char index[INDEX_BYTES])
 {
     const size_t start = strspn(text, " [");
     size_t used = 0;
     for (const char *at = text + start; *at && strcmp(at, "]") != 0 && used + 1 < INDEX_BYTES; at++) {
         const bool is_separator =
-            used && isdigit((unsigned char)at[-1]) && strchr(",. '", *at) && strspn(at + 1, "0123456789") == 3;
+            used && isdigit((unsigned char)at[-1]) && strchr(". '", *at) && strspn(at + 1, "0123456789") == 3;
         if (!joins_digits || !is_separator)
             index[used++] = *at;
     }

@@ -46,12 +46,14 @@ function createPager(go) {
     return {node: el("div", {className: "actions"}, buttons), update};
 }
 
-/** Says where a page starts, which also shows how the typed index was read. @param {any} page */
+/** Says where a page starts, which also shows how the typed index was read. Indices have no separators, so that they
+ *  can be typed.
+ *  @param {any} page */
 function describeStart({axes, row, column, columns, headers, ids, row_ids}) {
-    const position = axes.length === 1 ? `row ${exact(row)}` : axes.length ? `[${unravel(row, axes).join(", ")}]` : "";
+    const position = axes.length === 1 ? `row ${row}` : axes.length ? `[${unravel(row, axes).join(", ")}]` : "";
     const parts = [
         ids ? `id ${escapeText(formatId(row_ids[row], ids), 40)}` : position,
-        columns > 1 ? `columns ${exact(column)} to ${exact(column + headers.length - 1)} of ${exact(columns)}` : "",
+        columns > 1 ? `columns ${column} to ${column + headers.length - 1} of ${exact(columns)}` : "",
     ];
     return `${axes.length ? "from " : ""}${parts.filter(Boolean).join("; ")}`;
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The pictures of an array's field: a heat map of all values, and a histogram. See src/cli/array/summary.h. */
 import {readColours} from "./colours.js";
-import {el, escapeText, exact, setText, swatch, unravel} from "./text.js";
+import {el, exact, setText, swatch, unravel} from "./text.js";
 
 const WIDTH = 1024, // of the canvas, which CSS scales
     HEIGHT = 512,
@@ -25,9 +25,14 @@ function cellBox({rows, columns, cell_rows, cell_columns}, cell) {
     ];
 }
 
+/** Returns the rectangle that marks a band's zero rows, like cellBox(). @param {any} picture @param {number[]} band */
+function bandBox(picture, [number, count]) {
+    const [, y, , high] = cellBox(picture, number * Math.ceil(picture.columns / picture.cell_columns));
+    return [0, y, Math.max(0.05, count / Math.round(high * picture.rows)), high];
+}
+
 /** @param {CanvasRenderingContext2D} context @param {any} picture @param {string[]} ramp */
 function paint(context, picture, ramp) {
-    const across = Math.ceil(picture.columns / picture.cell_columns);
     const fill = (/** @type {string} */ colour, /** @type {number[]} */ [x, y, wide, high]) => {
         const [left, top] = [Math.round(x * WIDTH), Math.round(y * HEIGHT)];
         context.fillStyle = colour;
@@ -36,11 +41,7 @@ function paint(context, picture, ramp) {
     picture.shades.forEach((/** @type {number} */ shade, /** @type {number} */ cell) => {
         if (shade >= 0) fill(ramp[shade], cellBox(picture, cell));
     });
-    for (const [band, count] of picture.bands) {
-        const [, y, , high] = cellBox(picture, band * across),
-            share = count / Math.round(high * picture.rows);
-        fill(ZERO_ROWS, [0, y, Math.max(0.05, share), high]);
-    }
+    for (const band of picture.bands) fill(ZERO_ROWS, bandBox(picture, band));
     for (const [cell] of picture.marks) fill(NOT_FINITE, cellBox(picture, cell));
     // a single cell is too small to notice
     for (const [cell] of picture.marks.length <= RINGS_MAX ? picture.marks : []) {
@@ -52,7 +53,7 @@ function paint(context, picture, ramp) {
     }
 }
 
-/** Returns what is under the pointer: a nearby NaN or infinity, else a zero row of that band, else the value there.
+/** Returns what is under the pointer: a nearby NaN or infinity, else a nearby zero row, else the value there.
  *  `position` counts the field's values in C order.
  *  @param {any} picture @param {MouseEvent} event */
 function findTarget(picture, event) {
@@ -60,21 +61,30 @@ function findTarget(picture, event) {
         [x, y] = [(event.clientX - box.left) / box.width, (event.clientY - box.top) / box.height];
     const pick = (/** @type {number} */ share, /** @type {number} */ length) =>
         Math.max(0, Math.min(length - 1, Math.floor(share * length)));
-    let nearest = {distance: REACH_PX, mark: /** @type {number[] | null} */ (null)};
-    for (const mark of picture.marks) {
-        const [left, top, wide, high] = cellBox(picture, mark[0]);
-        const distance = Math.hypot(
-            Math.max(0, left - x, x - left - wide) * box.width,
-            Math.max(0, top - y, y - top - high) * box.height,
-        );
-        if (distance < nearest.distance) nearest = {distance, mark};
-    }
-    if (nearest.mark) {
-        const [, nans, infinities, position] = nearest.mark;
-        return {position, text: `${exact(nans + infinities)} not finite here`};
+    const findNearest = (/** @type {number[][]} */ items, /** @type {(item: number[]) => number[]} */ boxOf) => {
+        let nearest = {distance: REACH_PX, item: /** @type {number[] | null} */ (null)};
+        for (const item of items) {
+            const [left, top, wide, high] = boxOf(item);
+            const distance = Math.hypot(
+                Math.max(0, left - x, x - left - wide) * box.width,
+                Math.max(0, top - y, y - top - high) * box.height,
+            );
+            if (distance < nearest.distance) nearest = {distance, item};
+        }
+        return nearest.item;
+    };
+    const mark = findNearest(picture.marks, ([cell]) => cellBox(picture, cell));
+    if (mark) {
+        const [, nans, infinities, position] = mark;
+        // a complex number can be both
+        const text =
+            nans && infinities
+                ? `${exact(nans)} NaN and ${exact(infinities)} infinite`
+                : `${exact(nans + infinities)} not finite`;
+        return {position, text: `${text} here`};
     }
     const row = pick(y, picture.rows),
-        band = picture.bands.find((/** @type {number[]} */ [number]) => number === Math.floor(row / picture.cell_rows));
+        band = findNearest(picture.bands, (item) => bandBox(picture, item));
     return band
         ? {position: band[2] * picture.columns, text: `${exact(band[1])} zero ${band[1] === 1 ? "row" : "rows"} here`}
         : {position: row * picture.columns + pick(x, picture.columns), text: ""};
@@ -107,7 +117,7 @@ export function createHeatMap(field, show, format) {
         onclick: (/** @type {MouseEvent} */ event) => show(indexAt(field, findTarget(picture, event).position)),
         onpointermove: (/** @type {MouseEvent} */ event) => {
             const {position, text} = findTarget(picture, event);
-            setText(hover, `[${escapeText(format(indexAt(field, position)))}]${text && `: ${text}`}`);
+            setText(hover, `${format(indexAt(field, position))}${text && `: ${text}`}`);
         },
         onpointerleave: () => setText(hover, advice),
     });

@@ -49,7 +49,7 @@ function goToRegion(region, index) {
 async function goIntoRegion(text) {
     const [, array_name, index] = /^(.+?)\[(["'].*|[^[]*)\]$/s.exec(text) ?? [],
         [, name, offset] = /^(.+?) *\+ *([^+]+)$/s.exec(text) ?? [];
-    const array = findRegion(array_name),
+    const array = findRegion(array_name) ?? (array_name ? findRegion(`dict/${array_name}`) : undefined),
         region = findRegion(name);
     if (array?.type || array?.structure?.kind === "table") {
         goToRegion(array, index);

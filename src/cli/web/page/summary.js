@@ -25,6 +25,14 @@ export const AT_ONCE_BYTES = GIB; // opening a larger array or table does not st
 /** Formats an index, which starts with an id in a table. @param {any} summary @param {any[]} index */
 const formatIndex = ({ids}, index) => (ids ? index.with(0, formatId(index[0], ids)) : index).join(", ");
 
+/** Names a field's value, such as "[3, 5]", or "[3] w[1, 0]" in a record's subarray, whose axes an index cannot have.
+ *  @param {any} summary @param {any} field @param {any[]} index */
+function nameValue(summary, field, index) {
+    const axes = summary.shape.length,
+        inner = index.length > axes ? ` ${field.field}[${index.slice(axes).join(", ")}]` : "";
+    return escapeText(`[${formatIndex(summary, index.slice(0, axes))}]${inner}`);
+}
+
 /** Converts the index of a field's value, as NumPy has it, to that in the table of elements, where the values of a
  *  record are columns.
  *  @param {any} summary @param {any} field @param {number[]} index */
@@ -48,7 +56,7 @@ function createFigures(summary, field, show) {
     ].flatMap(([label, tally, tone]) => {
         if (!tally) return [];
         const first = tally.count
-            ? {text: `first at [${escapeText(formatIndex(summary, tally.first))}]`, go: () => show(tally.first)}
+            ? {text: `first at ${nameValue(summary, field, tally.first)}`, go: () => show(tally.first)}
             : "";
         return [[label, {text: exact(tally.count), tone: tally.count ? tone : ""}, first]];
     });
@@ -113,7 +121,7 @@ export function createSummary(source, navigation, showElements) {
                 "div",
                 {className: "summary"},
                 el("div", {}, createFigures(summary, field, show), field.histogram && createHistogram(field)),
-                field.picture && createHeatMap(field, show, (index) => formatIndex(summary, index)),
+                field.picture && createHeatMap(field, show, (index) => nameValue(summary, field, index)),
             ),
         );
     };
