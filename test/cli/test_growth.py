@@ -174,7 +174,7 @@ class AddedNodes(unittest.TestCase):
             self.assertEqual(
                 [region["bytes"] for region in web.json("changes", **two)["regions"] if region["name"] == "later"], [5]
             )
-            self.assertEqual(len(web.json("places", address=address, length=4096, **two)["places"]), 1)
+            self.assertEqual(len(web.json("places", name="later", **two)["places"]), 1)
 
 
 class Migrations(unittest.TestCase):
