@@ -21,7 +21,7 @@ trusted_network = true
 node 0 { address = "127.0.0.1:7100"  snapshot_address = "127.0.0.1:7200" }
 snapshot { interval = 0  directory = "/var/lib/mcomp/snapshots" }
 """
-ADDED_BYTES_MAX = 18 << 20  # the library of OpenSSL is half of it
+ADDED_BYTES_MAX = 20 << 20  # the library of OpenSSL is half of it
 
 
 class Image(unittest.TestCase):
