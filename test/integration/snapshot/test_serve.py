@@ -127,6 +127,15 @@ class Serve(unittest.TestCase):
         self.assertEqual(process.returncode, 0, said)
         self.assertRegex(said, r"served \d+ connections, \d+ requests \(0 refused\), ")
 
+    def test_a_client_that_has_left_is_not_counted_as_refused(self):
+        process = self.served()
+        process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+        socket.create_connection(("127.0.0.1", self.ports[0].number)).close()
+        process.send_signal(signal.SIGCONT)
+        self.assertEqual(self.mcomp("read", 0, 8).returncode, 0)
+        self.assertIn("(0 refused)", self.end(process))
+
     def test_nothing_can_be_changed(self):
         process = self.served()
         for arguments in (("write", BORDER, "--text", "abcdef"), ("add", 0, 1), ("cas", 0, 0, 1), ("txn", f"write {BORDER} 616263646566")):

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <poll.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 
@@ -103,6 +104,8 @@ const struct listener_refusal *serve_conn_open(void *arg, struct channel *channe
         struct err err;
         (void)err_set(&err, MCOMP_PERMISSION_DENIED,
                       "'mcomp serve' serves only the user who started it, on the same machine: start it with --public to share the snapshot");
+        /* The user of a closed socket is unknown, but that client is not waiting for anything. */
+        node->errors -= poll(&(struct pollfd){conn->stream.channel.fd, POLLRDHUP, 0}, 1, 0) > 0;
         bad_cb(conn, &err);
     }
     return NULL;

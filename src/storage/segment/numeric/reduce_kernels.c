@@ -8,8 +8,8 @@
 #define LANES_OF_SUM 16u   /* Independent partial sums, which the compiler keeps in vectors. */
 #define LEAF_ELEMENTS 512u /* A longer sum is split in halves, so that its error grows only with the logarithm. */
 
-/* NOLINTBEGIN(misc-redundant-expression,misc-no-recursion,bugprone-signed-char-misuse): x != x is the test for NaN,
- * sums have 20 levels, and i8 is a number */
+/* x != x is the test for NaN, sums have 20 levels, i8 is a number, and some arguments of macros are types.
+ * NOLINTBEGIN(misc-redundant-expression,misc-no-recursion,bugprone-signed-char-misuse,bugprone-macro-parentheses) */
 
 /* ---- conversions ---- */
 
@@ -224,7 +224,7 @@ CONVERT(f32, f64)
 CONVERT_HALVES(f16)
 CONVERT_HALVES(bf16)
 
-/* NOLINTEND(misc-redundant-expression,misc-no-recursion,bugprone-signed-char-misuse) */
+/* NOLINTEND(misc-redundant-expression,misc-no-recursion,bugprone-signed-char-misuse,bugprone-macro-parentheses) */
 
 struct kernel_pair {
     reduce_kernel *along, *across;
