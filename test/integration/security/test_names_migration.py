@@ -95,8 +95,8 @@ class Quotas(Case):
         self.check_full(shop, 7 * MIB, count, 60)
         self.assertEqual(cart.copy(), {str(number): VALUE for number in range(count)})
         with self.grid.connect_as("shop") as raw:
-            now = shop.region("dict/shop:cart").info
-            vacated = [address for address in fenced if address not in range(now.address, now.end)]
+            parts = shop.regions()  # a second part may lie where the first one was
+            vacated = [at for at in fenced if not any(part.address <= at < part.end for part in parts)]
             self.assertTrue(vacated)
             wait_until(
                 lambda: all(raw.call("read", address=at, length=8)["status"] == "PERMISSION_DENIED" for at in vacated),

@@ -23,7 +23,7 @@ import numpy as np
 from numpy.testing import assert_allclose, assert_array_equal
 
 from lib import c_client, case, releases
-from lib.grid import Grid, program
+from lib.grid import Grid, program, sanitized
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.tables import OPTIMIZERS, Array, apply_optimizer, check_search, count_floats, export_sorted
@@ -393,6 +393,7 @@ class Commands(TableCase):
         self.assertNotIn("epoch", train(2))
         self.assert_same_rows(words, checkpoint)
 
+    @unittest.skipIf(sanitized(), "Python cannot load a library that was built with a sanitizer")
     def test_the_c_library(self) -> None:
         weights, queries = self.draw(5000, 70), self.draw(300, 70)
         for id_type, ids in (("int64", np.arange(5001)), ("str", np.arange(5001).astype(str))):
