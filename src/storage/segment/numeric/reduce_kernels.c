@@ -5,7 +5,7 @@
 
 #include "storage/segment/numeric/halves.h"
 
-#define LANES_OF_SUM 16u   /* Independent partial sums, which the compiler keeps in vectors. */
+#define LANES_OF_SUM 16u   /* Independent partial sums, in pairs: GCC 16 vectorizes single ones badly. */
 #define LEAF_ELEMENTS 512u /* A longer sum is split in halves, so that its error grows only with the logarithm. */
 
 /* x != x is the test for NaN, sums have 20 levels, i8 is a number, and some arguments of macros are types.
@@ -42,39 +42,42 @@
 #define PRODUCT(x, y) ((x) * (y))
 #define DEVIATION(x, y) (((x) - (y)) * ((x) - (y)))
 
+#define LOAD_TWO(type, at, step) ((VECTOR(type, 2)){(type)(at)[0], (type)(at)[step]})
+
 /** Defines the kernels that add up TERM in the type `wide`. `along_step` is 1 if each element along the reduced axes
  *  has its own operand, and 0 if each result has. */
-#define SUM(name, stored, wide, TERM, along_step)                                                          \
-    static wide name##_pairwise(const stored *x, const f64 *y, uint64_t first, uint64_t end)               \
-    {                                                                                                      \
-        if (end - first > LEAF_ELEMENTS) {                                                                 \
-            uint64_t middle = first + ((end - first) / LEAF_ELEMENTS + 1) / 2 * LEAF_ELEMENTS;             \
-            wide left = name##_pairwise(x, y, first, middle);                                              \
-            return left + name##_pairwise(x, y, middle, end);                                              \
-        }                                                                                                  \
-        wide lanes[LANES_OF_SUM] = {0}, rest = 0;                                                          \
-        for (; first + LANES_OF_SUM <= end; first += LANES_OF_SUM) {                                       \
-            UNROLLED for (size_t at = 0; at < LANES_OF_SUM * sizeof *x; at += CACHE_LINE_BYTES)            \
-                prefetch_ahead((const uint8_t *)(x + first) + at);                                         \
-            UNROLLED for (size_t i = 0; i < LANES_OF_SUM; i++) lanes[i] +=                                 \
-                TERM((wide)x[first + i], y[(first + i) * (along_step)]);                                   \
-        }                                                                                                  \
-        UNROLLED for (size_t width = LANES_OF_SUM / 2; width > 0; width /= 2)                              \
-            UNROLLED for (size_t i = 0; i < width; i++) lanes[i] += lanes[i + width];                      \
-        for (; first < end; first++)                                                                       \
-            rest += TERM((wide)x[first], y[first * (along_step)]);                                         \
-        return lanes[0] + rest;                                                                            \
-    }                                                                                                      \
-    static void name##_along(const struct accumulators *to, const uint8_t *restrict from, uint64_t count)  \
-    {                                                                                                      \
-        *(wide *)to->values += name##_pairwise((const stored *)from, (const f64 *)to->operands, 0, count); \
-    }                                                                                                      \
-    static void name##_across(const struct accumulators *to, const uint8_t *restrict from, uint64_t count) \
-    {                                                                                                      \
-        wide *restrict sums = (wide *)to->values;                                                          \
-        const f64 *restrict y __attribute__((unused)) = (const f64 *)to->operands;                         \
-        for (uint64_t i = 0; i < count; i++)                                                               \
-            sums[i] += TERM((wide)((const stored *)from)[i], y[i * (1 - (along_step))]);                   \
+#define SUM(name, stored, wide, TERM, along_step)                                                                      \
+    static wide name##_pairwise(const stored *x, const f64 *y, uint64_t first, uint64_t end)                           \
+    {                                                                                                                  \
+        if (end - first > LEAF_ELEMENTS) {                                                                             \
+            uint64_t middle = first + ((end - first) / LEAF_ELEMENTS + 1) / 2 * LEAF_ELEMENTS;                         \
+            wide left = name##_pairwise(x, y, first, middle);                                                          \
+            return left + name##_pairwise(x, y, middle, end);                                                          \
+        }                                                                                                              \
+        VECTOR(wide, 2) lanes[LANES_OF_SUM / 2] = {0};                                                                 \
+        wide rest = 0;                                                                                                 \
+        for (; first + LANES_OF_SUM <= end; first += LANES_OF_SUM) {                                                   \
+            UNROLLED for (size_t at = 0; at < LANES_OF_SUM * sizeof *x; at += CACHE_LINE_BYTES)                        \
+                prefetch_ahead((const uint8_t *)(x + first) + at);                                                     \
+            UNROLLED for (size_t i = 0; i < LANES_OF_SUM / 2; i++) lanes[i] += TERM(                                   \
+                LOAD_TWO(wide, x + first + 2 * i, 1), LOAD_TWO(wide, y + (first + 2 * i) * (along_step), along_step)); \
+        }                                                                                                              \
+        UNROLLED for (size_t width = LANES_OF_SUM / 4; width > 0; width /= 2)                                          \
+            UNROLLED for (size_t i = 0; i < width; i++) lanes[i] += lanes[i + width];                                  \
+        for (; first < end; first++)                                                                                   \
+            rest += TERM((wide)x[first], y[first * (along_step)]);                                                     \
+        return lanes[0][0] + lanes[0][1] + rest;                                                                       \
+    }                                                                                                                  \
+    static void name##_along(const struct accumulators *to, const uint8_t *restrict from, uint64_t count)              \
+    {                                                                                                                  \
+        *(wide *)to->values += name##_pairwise((const stored *)from, (const f64 *)to->operands, 0, count);             \
+    }                                                                                                                  \
+    static void name##_across(const struct accumulators *to, const uint8_t *restrict from, uint64_t count)             \
+    {                                                                                                                  \
+        wide *restrict sums = (wide *)to->values;                                                                      \
+        const f64 *restrict y __attribute__((unused)) = (const f64 *)to->operands;                                     \
+        for (uint64_t i = 0; i < count; i++)                                                                           \
+            sums[i] += TERM((wide)((const stored *)from)[i], y[i * (1 - (along_step))]);                               \
     }
 
 /** Defines the kernels that count the elements that are not 0. A message has fewer than 2^32. */
