@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import collections
+import importlib
 import itertools
 import pickle
 import unittest
@@ -234,6 +235,9 @@ class Writes(unittest.TestCase):
         labelled.T[0] = 5
         for local in lazy.compute(), chunked.compute().data, labelled.as_numpy().data:
             self.assertEqual((type(local), local.tolist()), (np.ndarray, [[5, 0], [5, 0]]))
+        eager = importlib.import_module("dask.array").from_array(array)
+        array[...] = 1
+        self.assertEqual((eager.sum().compute(), labelled.load().data.tolist()), (10, [[1, 1], [1, 1]]))
 
 
 if __name__ == "__main__":

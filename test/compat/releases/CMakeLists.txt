@@ -34,3 +34,6 @@ set_tests_properties(releases-stale_handles PROPERTIES TIMEOUT 1800 LABELS compa
 mcomp_add_test(releases-lock_rivals ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_lock_rivals.py)
 set_tests_properties(releases-lock_rivals PROPERTIES TIMEOUT 3600 LABELS "compat/releases;long" SKIP_RETURN_CODE 77
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+
+mcomp_add_test(releases-removed ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_removed.py)
+set_tests_properties(releases-removed PROPERTIES LABELS compat/releases ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};${python_environment}")
