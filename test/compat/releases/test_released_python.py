@@ -33,6 +33,7 @@ UPGRADE_STEPS = [
     ("test_array", r"(there\.live\(\)|here) if views else (there|here\.copy\(\))", r"\1"),
     ("test_array", r".*there\.real\.fill.*\n", ""),
     # The nodes compute more.
+    ("test_array_offload", r".*lambda a: (a\.sum\(0\)|a\[:, 1:]\.sum\(\)),\n", ""),
     ("test_array_offload", ", not is_copied", ""),
     ("test_array_offload", r"(?<=a\[:, 1:], )False", "True"),
     # These expect a read to wait for a server.
@@ -42,6 +43,8 @@ UPGRADE_STEPS = [
         rf"\g<0>{NO_DIRECT_READS}\n",
     ),
     ("test_array", r"read\.count, before \+ 1\)(?=\n\n    def test_one_element_or)", "read.count, before)"),
+    # See is_interrupt_point() in today's tests.
+    ("test_job_processes|test_interrupts", r'event in \("call", "c_return"\)', r'\g<0> and "__enter__" not in repr(_)'),
     # Private names.
     ("test_takeover", r".*\b_memory\b.*\n", ""),
     ("test_array_offload", "offload_ranges, (?=reductions)", ""),
