@@ -22,6 +22,8 @@ UPGRADE_STEPS = [
     ("batches", r"Uint8Array\(\(1 << 20\) \+ 1\)", "Uint8Array((16 << 20) + 1)"),
     ("jobs", r"repeat\(MIB \+ 1\)", "repeat(16 * MIB + 1)"),
     ("dictionary", r"(3, \{perMs: 1e9)\}", r"\1, strict: false}"),
+    # Only Node.js 20 needed this private function, and the padded name.
+    ("unix_socket", r'!supportsAbstractNames\(\) \|\| |\.padEnd\(108, "\\0"\)|.*isOdd: true.*\n', ""),
     # These use the client's own allocator.
     ("regions", r"if \(vector\.taken\)", "if (false)"),
     ("names", r"Directory\.create\((1n << 20n, 1n << 20n)", r"new Directory(\1, 16"),

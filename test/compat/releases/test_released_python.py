@@ -23,6 +23,8 @@ UPGRADE_STEPS = [
     # These create the regions of structures themselves.
     ("test_workers", r"(self\.grid = .*\*\*self\.options)\)", r"\1, strict_names=False)"),
     ("test_regions", r'(?=\) as grid,?\s*\)?:\s+grid\.create_region\("dict/own")', ", strict_names=False"),
+    # This overwrites the region directory.
+    ("test_snapshots", r"(self\.grid = .*timeout=PATIENCE_S)\)", r"\1, protect_structures=False)"),
     # Only shared arrays can be pickled.
     ("test_array|test_snapshot_arrays", r"pickle\.dumps\((array|saved|saved\[9000:])\)", r"pickle.dumps(\1.shared())"),
     ("test_array", r"pickle\.dumps\(there\[3]\)", "pickle.dumps(there[3].read())"),
