@@ -19,9 +19,9 @@
 struct array_field {
     char *name; /* owned; such as "outer.inner", or "" */
     struct element_type type;
-    uint64_t offset, count; /* of the first value in an element; number of values in an element */
+    uint64_t offset, count; /* The first value's offset in an element, and the number of values there. */
     uint64_t column;        /* number of values that the earlier fields have in an element */
-    uint32_t dimensions;    /* of the subarrays that lead to the values */
+    uint32_t dimensions;    /* The number of axes of the subarrays that lead to the values. */
     uint64_t shape[ARRAY_FIELD_DIMENSIONS_MAX], stride[ARRAY_FIELD_DIMENSIONS_MAX];
 };
 

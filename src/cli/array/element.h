@@ -20,7 +20,7 @@ struct element_type {
     uint64_t bytes;
     bool is_big_endian;
     enum number_type number;            /* how a node computes on it after any byte swap, or 0 if it cannot */
-    char unit[MCOMP_REGION_TYPE_BYTES]; /* of a time, such as "[ns]"; otherwise "" */
+    char unit[MCOMP_REGION_TYPE_BYTES]; /* A time's unit, such as "[ns]", or else "". */
 };
 
 /** Parses a valid type string, such as "<f8". */

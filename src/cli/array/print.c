@@ -11,14 +11,14 @@
 
 /** The layout of real numbers, or of one part of complex ones. */
 struct real_format {
-    long double smallest, largest; /* of the finite absolute values, without 0 */
+    long double smallest, largest; /* The extremes of the finite absolute values, without 0. */
     bool has_special, has_negative_infinity;
     int left, right, exponent; /* the most characters before the point, after it, and in the exponent's digits */
 };
 
 struct field_format {
     struct real_format part[2];
-    int width; /* of integers and times */
+    int width; /* The printed width of integers and times. */
 };
 
 /** Each pass visits all values. The first two find the formats. */

@@ -14,8 +14,8 @@ struct tally {
 };
 
 struct cell {
-    double sum;           /* of the finite values that were read, and are in the range of a float */
-    long double wide_sum; /* of the other finite values; slower, but float64 values cannot overflow it */
+    double sum;           /* The sum of the finite values that were read, and are in the range of a float. */
+    long double wide_sum; /* The sum of the other finite values. It is slower, but float64 cannot overflow it. */
     uint64_t finite;
     struct tally nans, infinities;
 };
@@ -28,7 +28,7 @@ struct field_statistics {
     struct cell *cell;       /* owned; bands · band_cells */
     struct tally *zero_rows; /* owned; one for each band */
     struct tally zeros;
-    long double minimum, maximum; /* of the finite values; infinite if there are none */
+    long double minimum, maximum; /* The extremes of the finite values, or infinite if there are none. */
     bool row_has_nonzero;         /* in the part of the current row that has been scanned */
 };
 

@@ -14,7 +14,7 @@ struct selection {
      */
     uint64_t shown[MCOMP_REGION_DIMENSIONS_MAX];
     uint64_t count;    /* the product of `shown` */
-    struct slice rows; /* of the array's first axis, if it has one */
+    struct slice rows; /* The selected part of the array's first axis, if it has one. */
     uint8_t *data;     /* the elements in C order; the caller frees them in any case */
 };
 

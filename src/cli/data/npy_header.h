@@ -40,7 +40,7 @@ struct npy_field {
     size_t name_bytes;
     char type[MCOMP_REGION_TYPE_BYTES];                 /* "" for a record */
     uint64_t offset, bytes;                             /* in the enclosing record; size of one value */
-    uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX], count; /* of a subarray; `count` is its number of values, or 1 */
+    uint64_t shape[MCOMP_REGION_DIMENSIONS_MAX], count; /* A subarray's shape, and its number of values or 1. */
     uint32_t dimensions;
     const struct npy_field *first,
         *next;    /* a record's first field; the next field. Padding and empty fields are left out */

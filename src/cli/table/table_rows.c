@@ -186,7 +186,7 @@ enum mcomp_status table_rows_read(const struct table_rows *rows, size_t row, flo
 
 struct id_writer {
     struct table_rows *rows;
-    size_t bytes, capacity; /* of rows->list */
+    size_t bytes, capacity; /* The used and allocated size of rows->list. */
     bool lacks_memory;
 };
 

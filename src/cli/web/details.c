@@ -36,7 +36,7 @@ static void add_range(json_t *list, uint64_t address, const uint8_t *before, con
 
 struct byte_diff {
     json_t *list;
-    uint64_t address; /* of the region */
+    uint64_t address; /* The region's address. */
 };
 
 /** Implements region_part_visitor: appends the ranges that differ, until the list is full. */

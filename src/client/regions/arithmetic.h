@@ -11,7 +11,7 @@
 struct region_reduction {
     enum reduce_op op;
     enum number_type type;
-    uint64_t offset;             /* of the first element in the region, in bytes */
+    uint64_t offset;             /* The first element's offset in the region, in bytes. */
     uint64_t axes[2 * AXES_MAX]; /* pairs of a count and a stride */
     uint32_t axis_count, kept_axes;
     const double *operands;

@@ -81,7 +81,7 @@ enum mcomp_status arrays_get_summary(struct mcomp *grid, const struct web_query 
 struct element_page {
     const struct array *array;
     uint64_t shape[INDEX_AXES_MAX]; /* the axes of the rows, and then the columns */
-    uint32_t axes;                  /* of the rows */
+    uint32_t axes;                  /* The number of axes that count as rows. */
     uint64_t row_bytes, row, column, columns;
     struct page_column {
         struct element_type type;

@@ -16,7 +16,7 @@ struct rows_query {
     const char *state;          /* list only jobs in this state */
     const char *id;             /* return only this row, untruncated: a key in hexadecimal, or a number */
     const char *prefix;         /* list only keys that start with these bytes, in hexadecimal */
-    const char *limit, *period; /* of a limiter, which does not store them */
+    const char *limit, *period; /* A limiter's settings, which it does not store. */
 };
 
 /** Returns {"rows": [{"id": TEXT, "value": TEXT, "type": TEXT, ...}], "next": TEXT or null, "pause_ms": N, ...} for a
