@@ -754,7 +754,8 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     for (uint32_t i = 0; i < config->server.workers; i++)
         add_stats(result, workers_stats(server->workers, i));
     result->jobs_waiting = workers_queue_length(server->workers) + atomic_load(&server->waiting.count[WAIT_THAW]) +
-                           atomic_load(&server->waiting.count[WAIT_LINE]) + atomic_load(&server->waiting.count[WAIT_MIGRATION]);
+                           atomic_load(&server->waiting.count[WAIT_LINE]) + atomic_load(&server->waiting.count[WAIT_MIGRATION]) +
+                           atomic_load(&server->waiting.count[WAIT_DROPS]);
     result->delay_ns = worst_delay_ns(server);
     result->buffered_in = buffers_get(&server->buffers.in);
     result->buffered_out = buffers_get(&server->buffers.out);

@@ -314,7 +314,7 @@ static void run_fetch(struct name_fetcher *fetcher)
     if (start.memory_id == fetcher->memory_id && (has_fenced || status != MCOMP_OK))
         set_overdue_locked(fetcher, has_fenced ? start_ns + OVERDUE_NS : UINT64_MAX);
     if (has_held_changes)
-        waiting_notify_migration(fetcher->options.node->waiting);
+        waiting_notify_drops(fetcher->options.node->waiting);
     if (fetcher->is_active)
         record_result_locked(fetcher, status, &error);
     fetcher->is_active = start.has_patterns;

@@ -75,7 +75,7 @@ bool name_fetcher_may_poll(const struct node *node);
 bool name_fetcher_is_overdue(const struct name_fetcher *fetcher, uint64_t now_ns);
 
 /** Returns the monotonic time until which changes of structures must wait for an overdue fetch, and requests one.
- *  Returns 0 if they may run. Waiters of the kind WAIT_MIGRATION are woken when the fetch ends. */
+ *  Returns 0 if they may run. Waiters of the kind WAIT_DROPS are woken when the fetch ends. */
 uint64_t name_fetcher_hold_changes(struct name_fetcher *fetcher);
 
 /** Requests a fetch that starts after this call, and returns its number. */

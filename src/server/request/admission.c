@@ -23,7 +23,7 @@ static bool try_defer(struct reply *reply, struct admission_verdict *verdict, en
 {
     verdict->result = reply_defer(reply, outcome);
     return verdict->result != EXECUTED_WAIT ||
-           segment_last_conflict(verdict->executor.node->segment, &reply->wait.location, &reply->wait.writes);
+           segment_last_conflict(verdict->executor.node->segment, &reply->wait.line.number, &reply->wait.line.writes);
 }
 
 static bool check_names(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict)
@@ -159,16 +159,15 @@ static bool check_drops(const struct wire_request *request, struct reply *reply,
     const struct retained_request *retained = reply->retained;
     if (retained->waiter.fifo) /* Other requests may be in line behind it. */
         return true;
-    uint64_t notifications = waiting_migration_notifications(node->waiting);
+    uint64_t notifications = waiting_drop_notifications(node->waiting);
     uint64_t due_ns = name_fetcher_hold_changes(node->names);
     uint64_t halfway_ns = retained->received_ns / 2 + retained->deadline_ns / 2;
     if (retained->deadline_ns && halfway_ns < due_ns)
         due_ns = halfway_ns;
     if (due_ns <= clock_mono_ns())
         return true;
-    reply->wait.kind = WAIT_MIGRATION;
-    reply->wait.page_writes = notifications;
-    reply->wait.due_ns = due_ns;
+    reply->wait.kind = WAIT_DROPS;
+    reply->wait.drops = (struct drops_wait){.notifications = notifications, .retry_ns = due_ns};
     verdict->result = EXECUTED_WAIT;
     return false;
 }

@@ -7,10 +7,9 @@ void job_wait_set_condition(struct wait_condition *wait, uint64_t location, cons
 {
     uint64_t delay_us = wakeup->due_us > wakeup->now_us ? wakeup->due_us - wakeup->now_us : 0;
     wait->kind = WAIT_JOB;
-    wait->is_offer = false;
-    wait->location = location;
-    wait->page_writes = wakeup->page_writes;
-    wait->due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + delay_us * 1000;
+    wait->job = (struct job_wait){.location = location,
+                                  .page_writes = wakeup->page_writes,
+                                  .due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + delay_us * 1000};
 }
 
 /** Handles a take whose session has ended. Its client is told so only if a job is ready, so that idle workers do not
@@ -24,7 +23,7 @@ static enum segment_outcome take_without_session(const struct executor *executor
         return outcome;
     bool has_job = job_wakeup_is_due(&txn->wakeup);
     job_wait_set_condition(&reply->wait, job_queue_header_offset(&txn->steps->structure), &txn->wakeup);
-    reply->wait.is_offer = has_job;
+    reply->wait.job.is_offer = has_job;
     txn->must_wait = txn->may_wait && !has_job;
     if (!has_job || job_wait_was_woken(reply))
         txn->result.answer = (struct txn_answer){

@@ -27,7 +27,7 @@ enum mcomp_status check_job_select(const struct node *node, const struct wire_re
 static enum execute_result examine_queues(const struct executor *executor, const Mcomp__V1__JobSelect *select,
                                           struct reply *reply, Mcomp__V1__JobSelectResult *result)
 {
-    struct wait_condition all = {.kind = WAIT_JOB, .location = WAIT_QUEUE_SET, .until_ns = reply->wait.until_ns};
+    struct job_wait all = {.location = WAIT_QUEUE_SET};
     for (uint32_t i = 0; i < select->n_parts && !result->more; i++) {
         const struct structure_ref queue = job_queue_from_part(executor->node, select->parts[i]);
         struct wait_condition one;
@@ -45,11 +45,12 @@ static enum execute_result examine_queues(const struct executor *executor, const
             result->ready = all.is_offer = true;
         }
         job_wait_set_condition(&one, 0, &wakeup);
-        all.page_writes += one.page_writes;
-        if (one.due_ns && (!all.due_ns || one.due_ns < all.due_ns))
-            all.due_ns = one.due_ns;
+        all.page_writes += one.job.page_writes;
+        if (one.job.due_ns && (!all.due_ns || one.job.due_ns < all.due_ns))
+            all.due_ns = one.job.due_ns;
     }
-    reply->wait = all;
+    reply->wait.kind = WAIT_JOB;
+    reply->wait.job = all;
     return EXECUTED_DONE;
 }
 

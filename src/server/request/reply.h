@@ -38,7 +38,8 @@ struct reply {
      *  only on workers. */
     const char *(*grow)(struct reply *reply, uint64_t bytes);
     struct retained_request *retained; /* in: the retained request, if `grow` is set */
-    /* in: what the request last waited for (until_ns 0 if nothing). After EXECUTED_WAIT, what it must wait for. */
+    /* in: what the request last waited for, or WAIT_NONE with until_ns 0. After EXECUTED_WAIT, what it must wait for.
+     */
     struct wait_condition wait;
     /* Data of a direct read, to be sent after the buffer, or NULL. Points into the segment until
      * execute_finish_direct_read(). */
@@ -58,7 +59,8 @@ static inline enum execute_result reply_end(struct reply *reply, uint8_t *end)
     return EXECUTED_DONE;
 }
 
-/** Converts a segment outcome other than SEGMENT_DONE into a wait or a handoff to a worker. */
+/** Converts a segment outcome other than SEGMENT_DONE into a wait or a handoff to a worker. For SEGMENT_MIGRATING, call
+ *  wait_for_migration() first. execute() finds the line of a WAIT_LINE. */
 static inline enum execute_result reply_defer(struct reply *reply, enum segment_outcome outcome)
 {
     reply->wait.kind = outcome == SEGMENT_FROZEN      ? WAIT_THAW

@@ -146,9 +146,7 @@ bool dict_reader_must_wait(const struct node *node, const struct structure_ref *
     uint64_t notifications = waiting_migration_notifications(node->waiting);
     if (!migration_excludes_reader(node->migration, structure->offset))
         return false;
-    reply->wait.kind = WAIT_MIGRATION;
-    reply->wait.page_writes = notifications;
-    reply->wait.due_ns = clock_mono_ns() + WAIT_MIGRATION_NS;
+    wait_for_migration(&reply->wait, notifications, clock_mono_ns() + WAIT_MIGRATION_NS);
     return true;
 }
 
@@ -252,7 +250,8 @@ static enum execute_result request_length(const struct executor *executor, const
                                         .min_bytes = open->min_bytes,
                                         .ignores_quotas = rights && !rights->user};
     uint64_t notifications = waiting_migration_notifications(node->waiting), now_ns = clock_mono_ns();
-    uint64_t since_ns = reply->wait.until_ns ? reply->wait.until_ns : now_ns;
+    bool has_demanded = reply->wait.kind == WAIT_MIGRATION && reply->wait.migration.demanded_ns;
+    uint64_t since_ns = has_demanded ? reply->wait.migration.demanded_ns : now_ns;
     struct err err;
     if (!reply->caller->may_create)
         return reply_fail(node, request, reply, MCOMP_PERMISSION_DENIED,
@@ -263,10 +262,8 @@ static enum execute_result request_length(const struct executor *executor, const
                           "the region is longer by now: look its name up, and open it again");
     if (verdict == SPACE_REFUSED)
         return reply_fail(node, request, reply, err.code, err.text);
-    reply->wait = (struct wait_condition){.kind = WAIT_MIGRATION,
-                                          .page_writes = notifications,
-                                          .until_ns = since_ns,
-                                          .due_ns = now_ns + WAIT_MIGRATION_NS};
+    wait_for_migration(&reply->wait, notifications, now_ns + WAIT_MIGRATION_NS);
+    reply->wait.migration.demanded_ns = since_ns;
     return EXECUTED_WAIT;
 }
 
@@ -304,8 +301,7 @@ static enum segment_outcome maintain_part(const struct executor *executor, const
     outcome = seal_remove_if_stale(executor, &structure, &retry_ns);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    reply->wait.page_writes = notifications;
-    reply->wait.due_ns = retry_ns;
+    wait_for_migration(&reply->wait, notifications, retry_ns);
     return SEGMENT_MIGRATING;
 }
 

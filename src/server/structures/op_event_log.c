@@ -43,11 +43,10 @@ static bool set_up_wait(const struct wire_request *request, const struct event_l
     const Mcomp__V1__LogRead *read = request->full->log_read;
     uint64_t now_ns = clock_mono_ns(),
              until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
-    *wait = (struct wait_condition){.kind = WAIT_PAGE,
-                                    .location = query->append_offset,
-                                    .page_writes = query->page_writes,
-                                    .until_ns = until_ns,
-                                    .region_epoch = region_epoch};
+    *wait = (struct wait_condition){
+        .kind = WAIT_PAGE,
+        .until_ns = until_ns,
+        .page = {.offset = query->append_offset, .page_writes = query->page_writes, .region_epoch = region_epoch}};
     return now_ns < until_ns;
 }
 

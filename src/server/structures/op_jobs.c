@@ -249,6 +249,6 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
     result.ready = job_wakeup_is_due(&wakeup);
     if (now_ns < reply->wait.until_ns && (!result.ready || waiting_has_open_offer(executor->node->waiting, location)))
         return EXECUTED_WAIT;
-    reply->wait.is_offer = result.ready;
+    reply->wait.job.is_offer = result.ready;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_WAIT, &result);
 }

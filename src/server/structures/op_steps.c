@@ -337,8 +337,7 @@ static __attribute__((noinline)) enum segment_outcome prepare_migration_wait(con
         if (outcome != SEGMENT_DONE)
             return outcome;
     }
-    wait->page_writes = notifications;
-    wait->due_ns = retry_ns;
+    wait_for_migration(wait, notifications, retry_ns);
     return SEGMENT_MIGRATING;
 }
 
@@ -385,10 +384,8 @@ static enum execute_result run_txn(const struct executor *executor, const struct
         return write_outcome(executor, request, reply, txn);
     }
     if (txn->may_wait && !executor->refusal && has_earlier_waiters(executor, txn, reply)) {
-        reply->wait = (struct wait_condition){.kind = WAIT_JOB,
-                                              .location = job_queue_header_offset(&txn->steps->structure),
-                                              .until_ns = reply->wait.until_ns,
-                                              .due_ns = 1};
+        reply->wait.kind = WAIT_JOB;
+        reply->wait.job = (struct job_wait){.location = job_queue_header_offset(&txn->steps->structure), .due_ns = 1};
         if (txn->id)
             txn_sessions_mark_waiting(node->sessions, txn->id->session);
         return EXECUTED_WAIT;

@@ -181,8 +181,7 @@ static enum segment_outcome prepare_wait(const struct executor *executor, const 
         if (outcome != SEGMENT_DONE)
             return outcome;
     }
-    wait->page_writes = notifications;
-    wait->due_ns = retry_ns;
+    wait_for_migration(wait, notifications, retry_ns);
     return SEGMENT_MIGRATING;
 }
 

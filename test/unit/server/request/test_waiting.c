@@ -113,14 +113,14 @@ static uint32_t count_pages(void)
 
 static struct wait_condition for_line(uint64_t line, bool writes)
 {
-    return (struct wait_condition){.kind = WAIT_LINE, .location = line, .writes = writes};
+    return (struct wait_condition){.kind = WAIT_LINE, .line = {line, writes}};
 }
 
 /** Returns a wait condition for any change to the page after this call. */
 static struct wait_condition for_page(uint64_t place)
 {
     return (struct wait_condition){
-        .kind = WAIT_PAGE, .location = place, .page_writes = segment_page_writes(env->fixture->segment, place)};
+        .kind = WAIT_PAGE, .page = {.offset = place, .page_writes = segment_page_writes(env->fixture->segment, place)}};
 }
 
 static void write_word(uint64_t offset, uint64_t value)
@@ -171,8 +171,8 @@ static void value_waiter_wakes_only_on_match(void **state)
     static struct test_request any, wanting;
     struct wait_condition wait = for_page(PAGE);
     (void)state;
-    wait.bytes = 2;
-    wait.expected[0] = 5;
+    wait.page.bytes = 2;
+    wait.page.expected[0] = 5;
     enqueue(&any, for_page(PAGE), &env->share); /* checked last, so its wakeup proves that the other was checked */
     enqueue(&wanting, wait, &env->share);
     write_word(PAGE, 4);
@@ -188,14 +188,14 @@ static void new_region_epoch_wakes_waiters(void **state)
     struct wait_condition wait = for_page(PAGE);
     (void)state;
     enqueue(&of_any, wait, &env->share);
-    wait.region_epoch = segment_region_epoch(env->fixture->segment);
+    wait.page.region_epoch = segment_region_epoch(env->fixture->segment);
     enqueue(&of_region, wait, &env->share);
     assert_int_equal(count_pages(), 2);
     segment_renew_region_epoch(env->fixture->segment);
     expect_woken(&of_region);
     assert_false(is_woken(&of_any));
     /* the epoch changed before the request was queued */
-    wait.region_epoch = segment_region_epoch(env->fixture->segment) + 1;
+    wait.page.region_epoch = segment_region_epoch(env->fixture->segment) + 1;
     static struct test_request late;
     enqueue(&late, wait, &env->share);
     expect_woken(&late);
@@ -225,8 +225,8 @@ static void change_before_queuing_is_not_missed(void **state)
     static struct test_request thaw, line, page, bytes;
     struct wait_condition wait = for_page(PAGE), wanted = for_page(PAGE);
     (void)state;
-    wanted.bytes = 1;
-    wanted.expected[0] = 1;
+    wanted.page.bytes = 1;
+    wanted.page.expected[0] = 1;
     DONE(segment_write(segment, 0, PAGE, 1, "\1", true)); /* without a notification */
     enqueue(&page, wait, &env->share);
     enqueue(&bytes, wanted, &env->share);
@@ -266,7 +266,8 @@ static void page_scan_ignores_the_location_of_other_waiters(void **state)
     (void)state;
     enqueue(&page, for_page(PAGE), &env->share);
     segment_freeze(segment);
-    enqueue(&thaw, (struct wait_condition){.kind = WAIT_THAW, .location = UINT64_MAX}, &env->share); /* checked first */
+    enqueue(&thaw, (struct wait_condition){.kind = WAIT_THAW, .page.offset = UINT64_MAX},
+            &env->share); /* checked first */
     segment_thaw(segment);
     write_word(PAGE, 1);
     expect_woken(&page);
@@ -434,9 +435,9 @@ static void thousands_can_wait_on_one_page(void **state)
     assert_non_null(request);
     for (uint32_t i = 0; i < COUNT; i++) {
         struct wait_condition wait = for_page(PAGE);
-        wait.bytes = 2;
-        wait.expected[0] = (uint8_t)(i % 256);
-        wait.expected[1] = (uint8_t)(i / 256 + 1);
+        wait.page.bytes = 2;
+        wait.page.expected[0] = (uint8_t)(i % 256);
+        wait.page.expected[1] = (uint8_t)(i / 256 + 1);
         enqueue(&request[i], wait, &env->share);
     }
     for (uint32_t i = 0; i < COUNT; i += 499) {
@@ -455,18 +456,17 @@ static void thousands_can_wait_on_one_page(void **state)
 /** Returns a wait condition for a job of the queue whose header is at `place`. */
 static struct wait_condition for_job(uint64_t place, uint64_t due_ns)
 {
-    struct wait_condition wait = for_page(place);
-    wait.kind = WAIT_JOB;
-    wait.due_ns = due_ns;
-    return wait;
+    return (struct wait_condition){
+        .kind = WAIT_JOB,
+        .job = {.location = place, .page_writes = segment_page_writes(env->fixture->segment, place), .due_ns = due_ns}};
 }
 
 /** Completes a woken request. If `is_current` is false, the queue has changed since the request read it. */
 static void complete_request(struct test_request *request, bool is_current)
 {
-    request->retained.waiter.wait.page_writes =
-        segment_page_writes(env->fixture->segment, request->retained.waiter.wait.location) - !is_current;
-    request->retained.waiter.wait.due_ns = 0;
+    request->retained.waiter.wait.job.page_writes =
+        segment_page_writes(env->fixture->segment, request->retained.waiter.wait.job.location) - !is_current;
+    request->retained.waiter.wait.job.due_ns = 0;
     waiting_job_done(&env->waiting, &request->retained);
 }
 
@@ -522,7 +522,7 @@ static void due_job_wakes_one_waiter(void **state)
     enqueue(&second, for_job(PAGE, 1), &env->share);
     expect_woken(&first);
     assert_int_equal(atomic_load(&env->waiting.count[WAIT_JOB]), 1);
-    first.retained.waiter.wait.due_ns = clock_mono_ns() + 1000000;
+    first.retained.waiter.wait.job.due_ns = clock_mono_ns() + 1000000;
     waiting_job_done(&env->waiting, &first.retained);
     expect_woken(&second);
     complete_request(&second, true);
