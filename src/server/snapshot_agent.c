@@ -314,6 +314,7 @@ enum mcomp_status snapshot_agent_start(struct snapshot_agent **out, const struct
     agent->node = node;
     agent->progress = segment_capture_progress(node->segment);
     freeze_init(&agent->freeze, segment_max_round(node->segment), cut_round, live, clock_mono_ns());
+    pacing_resume_round(node->pacing);
     int rc = pthread_create(&agent->thread, NULL, snapshot_agent_main, agent);
     if (rc != 0) {
         free(agent);

@@ -18,7 +18,7 @@ HOUR_MS, LONG_MS = 3600000, 60000
 
 class JobQueueTestCase(unittest.TestCase):
     def open(self, length: int = MIB, attempts: int = 0, segment_size: int = 4 * MIB, **options: Any) -> None:
-        self.grid = self.enterContext(Grid(nodes=1, segment_size=segment_size, **options))
+        self.grid = self.enterContext(Grid(**{"nodes": 1} | options, segment_size=segment_size))
         self.part: dict[str, int] = {"address": 64 * KIB, "length": length}
         self.connection = self.connect()
         self.part["id"] = self.call_ok("open_part", part=self.part, jobs={"attempts": attempts})["id"]

@@ -87,7 +87,7 @@ struct conn {
     uint64_t active_ns; /* monotonic: last byte in or out */
     uint64_t received_ns; /* the last byte in */
     struct conn_latency latency;
-    struct paced_call paced_call;
+    struct pace_call paced_call;
     uint64_t refused_ns;  /* the same, of the last request that was refused because the server stops */
     uint32_t refusals;    /* how many, not counting those that were in flight together */
     _Atomic uint32_t revocations; /* how often the client has lost rights; workers look at it */

@@ -69,8 +69,8 @@ static enum mcomp_status ensure_connected(struct migration_context *context)
     /* A TLS handshake that times out starts over, so on a busy machine short attempts might all fail, while steps wait
      * for space. */
     if (!context->call.grid)
-        status = survey_connect_with_timeout(&context->call.grid, REQUEST_TIMEOUT_MS, node->config, node->number,
-                                             context->is_second, context->listen_at, context->call.error);
+        status = survey_connect_migration(&context->call.grid, REQUEST_TIMEOUT_MS, node->config, node->number,
+                                          context->is_second, context->listen_at, context->call.error);
     context->node_count = node_count;
     return status;
 }

@@ -57,7 +57,8 @@ enum segment_outcome worker_call(struct workers *workers, uint64_t restore_id, w
 void migration_wait_for_budget(struct migration_context *context)
 {
     uint64_t until_ns = clock_mono_ns() + BUDGET_WAIT_NS;
-    while (pacing_is_overdrawn(context->node) && clock_mono_ns() < until_ns && !migration_is_stopping(context->shared))
+    while (pacing_is_overdrawn(context->node) && !pacing_exempts_migration(context->node) &&
+           clock_mono_ns() < until_ns && !migration_is_stopping(context->shared))
         migration_pause(context->shared, BUDGET_POLL_NS);
 }
 

@@ -6,7 +6,8 @@
  *  it. No call may fail because of pacing: a request that has waited as long as it can afford runs beyond the budget,
  *  and the snapshot may fail instead. See "Pacing" in docs/internals/snapshots.md.
  *
- *  This module has the FIFO and its thread. Requests join it through admission.h. Thread-safe. */
+ *  core/snapshot/pace.h makes the decisions, and this module runs them on a thread. Requests join it through
+ * admission.h. Thread-safe. */
 #ifndef SERVER_PACING_PACING_H
 #define SERVER_PACING_PACING_H
 
@@ -15,6 +16,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "core/snapshot/pace.h"
 #include "server/request/node.h"
 
 struct retained_request;
@@ -22,6 +24,7 @@ struct workers;
 
 struct pacing {
     _Atomic uint32_t round;          /* The round for whose capture writers are paced now, or 0. */
+    _Atomic bool exempts_migration;  /* See pacing_exempts_migration(). */
     _Atomic uint32_t waiters;        /* Length of the FIFO. */
     _Atomic uint32_t promised_slots; /* Slots of admitted requests that workers have not finished. */
     _Atomic uint64_t requests;       /* Requests that have waited, since the server started. */
@@ -31,18 +34,10 @@ struct pacing {
 
 /** The state of pacing in a retained request. */
 struct paced_request {
-    struct retained_request *prev, *next; /* Links in the FIFO. */
-    uint64_t due_ns;                      /* Monotonic time at which it must run; 0 if it has never waited. */
-    uint32_t promised_slots;              /* Its part of pacing.promised_slots. */
-    bool is_admitted;                     /* Its current attempt does not wait for slots. */
-    bool is_overdue;                      /* It runs beyond the budget. */
-};
-
-/** The call to which a connection's long requests belong. Clients split a long call into requests, and send each with
- *  the remaining time, so these share a deadline. Times are monotonic. Zero-initialize it. */
-struct paced_call {
-    uint64_t first_ns, last_ns; /* When its first and its latest request had to wait. */
-    uint64_t deadline_ns;
+    struct pace_request entry; /* Its due_ns is 0 if it has never waited. */
+    uint32_t promised_slots;   /* Its part of pacing.promised_slots. */
+    bool is_admitted;          /* Its current attempt does not wait for slots. */
+    bool is_overdue;           /* It runs beyond the budget. */
 };
 
 /** Starts the thread, and sets node->pacing. Errors: RESOURCE_EXHAUSTED. */
@@ -57,6 +52,10 @@ void pacing_stop(struct pacing *pacing);
 /** Starts to pace writers for the capture that has just been cut. The segment must still be frozen. Accepts NULL. */
 void pacing_begin_round(struct pacing *pacing);
 
+/** Paces writers for a capture that has outlived the previous server, if there is one. Call it once, before any request
+ *  runs. Accepts NULL. */
+void pacing_resume_round(struct pacing *pacing);
+
 /** Returns the round for which writers are paced, or 0. */
 static inline uint32_t pacing_round(const struct node *node)
 {
@@ -70,7 +69,13 @@ bool pacing_has_slots(const struct node *node, uint32_t slots);
 bool pacing_is_overdrawn(const struct node *node);
 
 /** Takes ownership of a request that must wait as WAIT_SLOTS. `call` belongs to its connection. I/O thread only. */
-void pacing_add(struct pacing *pacing, struct retained_request *retained, struct paced_call *call);
+void pacing_add(struct pacing *pacing, struct retained_request *retained, struct pace_call *call);
+
+/** Reports a request that has just joined the wait list as WAIT_MIGRATION, by its times. Accepts NULL. */
+void pacing_report_migration_wait(struct pacing *pacing, uint64_t received_ns, uint64_t deadline_ns);
+
+/** Returns true if a call has waited so long for a migration that the migration must not be delayed. */
+bool pacing_exempts_migration(const struct node *node);
 
 /** Sets slots aside for the next attempt of a retained request. */
 void pacing_promise_slots(struct pacing *pacing, struct paced_request *paced, uint32_t slots);

@@ -83,12 +83,12 @@ static enum mcomp_status fail_file(struct mcomp_error *error, int reason)
 
 /** Opens a client with the configuration from put_config(). `side` selects the home processes (0), the second processes
  *  (1), or normal routing (-1). */
-static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t attempt_ms, const struct config *config,
-                                    uint32_t self, bool second, const struct config_endpoint *listen_at,
-                                    struct mcomp_error *error)
+static enum mcomp_status connect_to(struct mcomp **grid, const char *name, int side, uint32_t attempt_ms,
+                                    const struct config *config, uint32_t self, bool second,
+                                    const struct config_endpoint *listen_at, struct mcomp_error *error)
 {
     const struct mcomp_options options = {
-        .client_name = CLIENT_NAME, .timeout_ms = REPLY_TIMEOUT_MS, .connect_timeout_ms = attempt_ms};
+        .client_name = name, .timeout_ms = REPLY_TIMEOUT_MS, .connect_timeout_ms = attempt_ms};
     char path[64];
     *grid = NULL;
     int fd = memfd_create("mcomp.cfg", MFD_CLOEXEC);
@@ -117,28 +117,36 @@ static enum mcomp_status connect_to(struct mcomp **grid, int side, uint32_t atte
 enum mcomp_status survey_connect(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
                                  const struct config_endpoint *listen_at, struct mcomp_error *error)
 {
-    return connect_to(grid, -1, REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
+    return connect_to(grid, CLIENT_NAME, -1, REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
 }
 
 enum mcomp_status survey_connect_with_timeout(struct mcomp **grid, uint32_t tls_attempt_ms, const struct config *config,
                                               uint32_t self, bool second, const struct config_endpoint *listen_at,
                                               struct mcomp_error *error)
 {
-    return connect_to(grid, -1, config->security.on ? tls_attempt_ms : REPLY_TIMEOUT_MS, config, self, second,
-                      listen_at, error);
+    return connect_to(grid, CLIENT_NAME, -1, config->security.on ? tls_attempt_ms : REPLY_TIMEOUT_MS, config, self,
+                      second, listen_at, error);
+}
+
+enum mcomp_status survey_connect_migration(struct mcomp **grid, uint32_t tls_attempt_ms, const struct config *config,
+                                           uint32_t self, bool second, const struct config_endpoint *listen_at,
+                                           struct mcomp_error *error)
+{
+    return connect_to(grid, CLIENT_NAME SURVEY_MIGRATION_SUFFIX, -1,
+                      config->security.on ? tls_attempt_ms : REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
 }
 
 enum mcomp_status survey_connect_side(struct mcomp **grid, int side, const struct config *config, uint32_t self,
                                       bool second, const struct config_endpoint *listen_at, struct mcomp_error *error)
 {
-    return connect_to(grid, side, REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
+    return connect_to(grid, CLIENT_NAME, side, REPLY_TIMEOUT_MS, config, self, second, listen_at, error);
 }
 
 enum mcomp_status survey_connect_other(struct mcomp **grid, const struct config *config, uint32_t self, bool second,
                                        struct mcomp_error *error)
 {
     const struct config_node *node = config_addresses(config, self);
-    return connect_to(grid, !second, REPLY_TIMEOUT_MS, config, self, second,
+    return connect_to(grid, CLIENT_NAME, !second, REPLY_TIMEOUT_MS, config, self, second,
                       second ? &node->second_address : &node->address, error);
 }
 

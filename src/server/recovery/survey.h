@@ -12,7 +12,8 @@
 #include "server/recovery/decide.h"
 #include "server/recovery/state_file.h"
 
-#define SURVEY_CLIENT_PREFIX "mcompd/" /* Hello.client of these handles, before the version */
+#define SURVEY_CLIENT_PREFIX "mcompd/"       /* Hello.client of these handles, before the version */
+#define SURVEY_MIGRATION_SUFFIX " migration" /* Follows the version for the migration thread. */
 
 /** Connects to the grid using the server's loaded configuration, regardless of later edits to the file. The calling
  *  process reaches itself at `listen_at`; `second` is true if it is the second process of node `self`. The caller must
@@ -26,6 +27,13 @@ MUST_CHECK enum mcomp_status survey_connect_with_timeout(struct mcomp **grid, ui
                                                          const struct config *config, uint32_t self, bool second,
                                                          const struct config_endpoint *listen_at,
                                                          struct mcomp_error *error);
+
+/** Like survey_connect_with_timeout(), for the migration thread. Nodes recognize its requests, so that a snapshot does
+ *  not delay them for too long. */
+MUST_CHECK enum mcomp_status survey_connect_migration(struct mcomp **grid, uint32_t tls_attempt_ms,
+                                                      const struct config *config, uint32_t self, bool second,
+                                                      const struct config_endpoint *listen_at,
+                                                      struct mcomp_error *error);
 
 /** Like survey_connect(), but connects to each node's home process (side 0) or second process (side 1), whatever its
  *  role. */

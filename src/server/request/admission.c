@@ -9,8 +9,6 @@
 #include "server/request/reader_guard.h"
 #include "storage/segment/capture/budget.h"
 
-#define MIGRATION_WAIT_MAX_NS UINT64_C(3000000000) /* Pacing ends when a request has waited this long for space. */
-
 static bool deny(const struct wire_request *request, struct reply *reply, struct admission_verdict *verdict,
                  enum mcomp_status status, const char *text)
 {
@@ -98,16 +96,6 @@ bool admission_has_slots(const struct node *node, uint64_t offset, uint64_t leng
     return !round || pacing_has_slots(node, budget_count_slots(node->segment, round, offset, length));
 }
 
-/** Returns true if a request has waited for a migration for a third of its timeout. The migration's writes are paced,
- *  too, so pacing may be the cause. */
-static bool awaits_slow_migration(const struct retained_request *retained)
-{
-    uint64_t waited_ns = clock_mono_ns() - retained->received_ns;
-    return retained->waiter.wait.kind == WAIT_MIGRATION &&
-           (waited_ns >= MIGRATION_WAIT_MAX_NS ||
-            (retained->deadline_ns && retained->received_ns + 3 * waited_ns >= retained->deadline_ns));
-}
-
 /** Returns how long the client allows the request to wait for a job or for a compare. */
 static uint32_t requested_wait_ms(const struct wire_request *request)
 {
@@ -123,13 +111,15 @@ static bool check_pacing(const struct wire_request *request, struct reply *reply
     uint32_t round = pacing_round(node);
     if (!round || (retained && retained->paced.is_admitted))
         return true;
-    if (retained && awaits_slow_migration(retained)) {
-        pacing_end_round(node->pacing);
+    if (reply->caller->is_migration && pacing_exempts_migration(node))
         return true;
-    }
     /* Another write has woken this request, and that one was paced. Other requests may be in line behind it. */
     if (retained && (retained->waiter.fifo || wait_kind_polls_pages(retained->waiter.wait.kind)))
         return true;
+    if (!reply->grow && pacing_is_slow_to_count(node, request)) {
+        verdict->result = EXECUTED_WORKER;
+        return false;
+    }
     uint32_t slots = pacing_count_slots(node, round, request);
     if (pacing_has_slots(node, slots)) {
         if (retained)

@@ -25,10 +25,12 @@ PREPARED, ADD, INT64 = 2, 1, 4
 
 
 class Pacing(JobQueueTestCase):
-    def start(self, setting=""):
+    def start(self, setting="", nodes=1):
         self.metrics = self.enterContext(contextlib.closing(Port()))
         settings = f"interval = 0 preserve_limit = {SLOTS * PAGE} {setting}"
-        self.open(segment_size=K, snapd=True, snapshot=settings, arguments=[f"--metrics-port={self.metrics.number}"])
+        arguments = [f"--metrics-port={self.metrics.number}"] if nodes == 1 else []
+        self.open(segment_size=K, nodes=nodes, snapd=True, snapshot=settings, arguments=arguments)
+        self.nodes = nodes
         self.leader = self.enterContext(Exchange(self.grid))
         self.rounds = itertools.count(1 << 8, 1 << 8)
         for address in range(DATA, K, MIB):
@@ -37,7 +39,7 @@ class Pacing(JobQueueTestCase):
     def cut(self):
         def attempt():
             self.round = next(self.rounds)
-            frozen = self.leader.call("freeze", round=self.round, lease_ms=10000, segment_size=K, nodes=1)
+            frozen = self.leader.call("freeze", round=self.round, lease_ms=10000, segment_size=K, nodes=self.nodes)
             is_frozen = frozen.get("freeze", {}).get("outcome") == FROZEN
             return is_frozen and self.leader.call("cut", round=self.round).get("cut", {}).get("done")
 
@@ -137,6 +139,55 @@ class Pacing(JobQueueTestCase):
             self.assert_passes("read", address=0, length=1)
             self.pull_all()
             self.assertEqual({self.connection.receive()["id"] for _ in range(3)}, {late, put, update})
+
+        self.repeat(check)
+
+    def test_call_that_waited_long_for_a_migration_leaves_writers_paced(self):
+        self.start(nodes=2)
+        growth = {"part": self.part | {"id": 0}, "min_bytes": 2 * MIB}
+
+        def check():
+            slow = self.connect()
+            self.grid.servers[1].kill(signal.SIGSTOP)  # The migration needs the directory's node.
+            try:
+                slow.send("open_part", timeout_ms=2400, **growth)
+                answer = self.connection.call("open_part", timeout_ms=850, **growth)
+                self.assertEqual(answer["status"], "DEADLINE_EXCEEDED")
+                self.use_up_budget()
+            finally:
+                self.grid.servers[1].kill(signal.SIGCONT)
+            slow.receive()
+            self.assert_passes("read", address=K - MIB, length=4)
+
+        self.repeat(check)
+
+    def test_restarted_server_goes_on_pacing(self):
+        self.start()
+
+        def check():
+            self.cut()
+            self.call_ok("write", address=DATA, data=os.urandom(BUDGET * PAGE))
+            self.restart()
+            late = self.connection.send("write", address=K - 2 * MIB, data=os.urandom(SLOTS * PAGE))
+            self.assert_passes("read", address=0, length=1)
+            answer = self.pull_all()
+            with timing():
+                self.assertEqual(answer["status"], "OK", answer["message"])
+            self.assertEqual(self.connection.receive()["id"], late)
+
+        self.repeat(check)
+
+    def test_workers_count_the_slots_of_scattered_writes(self):
+        """Counting reads all of each page of zeros, which would hold up the I/O thread."""
+        self.start()
+
+        def check():
+            session = txn.Session(self.connection)
+            self.cut()
+            before = self.call_ok("stats")["jobs_handed_to_workers"]
+            self.result(session.execute(1, writes=[txn.write(4 * MIB + i * PAGE, b"\0") for i in range(64)]))
+            with timing():
+                self.assertGreater(self.call_ok("stats")["jobs_handed_to_workers"], before)
 
         self.repeat(check)
 

@@ -5,8 +5,8 @@
  *  the segment waits, and a writer that finds no slot still aborts the capture.
  *
  *  A capture with a budget also needs fewer slots: all pages of zeros share one, and a slot is reused once its page has
- *  been captured. Only the server that made the cut knows which slots are shared or free, so a capture that outlives
- *  its server has no budget. The functions are thread-safe unless they say otherwise. */
+ *  been captured. Only the server that made the cut knows which slots are shared or free, so its successor reuses only
+ * the slots that it has taken itself. The functions are thread-safe unless they say otherwise. */
 #ifndef STORAGE_SEGMENT_CAPTURE_BUDGET_H
 #define STORAGE_SEGMENT_CAPTURE_BUDGET_H
 
@@ -24,6 +24,7 @@ struct budget {
     _Atomic uint32_t round;          /* The last round that had a budget, or 0. */
     _Atomic uint32_t windows_at_cut; /* layout_mailbox.windows at that round's cut. */
     _Atomic uint32_t zero_slot;      /* The slot that pages of zeros share, or BUDGET_NO_SLOT. */
+    _Atomic uint32_t first_slot;     /* The slots below this one were taken by an earlier server. */
     _Atomic uint32_t free_count;     /* Number of entries in free_slots. */
     pthread_mutex_t lock;            /* Guards changes of `round` and of the free slots. */
     uint32_t *free_slots;            /* owned; NULL before the first round */
@@ -38,6 +39,10 @@ struct budget_cursor {
 /** Gives the capture that segment_cut() has just started a budget. The segment must still be frozen. Returns the round,
  *  or 0 if no budget is needed because all pages have a slot, or if memory is short. */
 uint32_t budget_begin(struct segment *segment);
+
+/** Like budget_begin(), for a capture that an earlier server has started. Also returns 0 if no capture is live. Call it
+ *  once, when the server starts. */
+uint32_t budget_resume(struct segment *segment);
 
 /** Returns how many more slots may be used now, which is negative if writers have used too many. Returns
  *  BUDGET_UNLIMITED if the round's capture has ended, or all its remaining pages fit. */
