@@ -93,7 +93,8 @@ set(parts unit/base unit/net/link unit/storage/segment unit/client unit/server u
   integration faults/bank faults/history faults/consensus cli clients platform/nbdkit)
 if(NOT MCOMP_SANITIZE STREQUAL thread)
   list(APPEND parts unit/config unit/net/tls unit/net/daemon unit/net/wire unit/core/txn unit/core/locks unit/core/council unit/core/snapshot
-    unit/core/regions unit/restore unit/core/structures unit/storage/journal unit/storage/snapshot unit/cli faults/simulation compat/snapshot compat/vectors)
+    unit/core/journal unit/core/regions unit/restore unit/core/structures unit/storage/journal unit/storage/snapshot unit/cli
+    faults/simulation compat/snapshot compat/vectors)
 endif()
 if(MCOMP_SANITIZE MATCHES address)
   list(APPEND parts fuzz) # its corpus

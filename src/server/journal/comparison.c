@@ -12,16 +12,13 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "core/journal/proof.h"
 #include "net/link/dialler.h"
 #include "net/wire/wire.h"
 #include "server/journal/evidence.h"
 #include "server/txn/txn_peers.h"
 
-#define TIMEOUT_NS UINT64_C(2000000000) /* time that the other processes get to respond */
-#define REPEAT_NS UINT64_C(2000000000)  /* interval between the rounds of a process that refuses to serve */
 #define TICK_MS 20
-#define RETRIES 2u /* rounds that are repeated because a process was cut off */
-#define NO_NODE UINT32_MAX
 #define REMEDY_TEXT "Put the right files back, or accept the data with 'mcomp recover journal'"
 
 static struct {
@@ -31,7 +28,7 @@ static struct {
     void (*found_old)(void *arg);
     void *arg;
     _Atomic bool is_required, is_stopping;
-    _Atomic uint32_t old_node; /* the node whose journal is proven to be old, or NO_NODE */
+    _Atomic uint32_t old_node; /* the node whose journal is proven to be old, or PROOF_NO_NODE */
     _Atomic enum journal_doubt doubt;
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
@@ -39,35 +36,23 @@ static struct {
     bool is_started;
     bool must_compare; /* the process waits for its first comparison */
     bool was_queried;  /* another process has sent a query since the thread last woke */
-} self = {.old_node = NO_NODE, .lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
+} self = {.old_node = PROOF_NO_NODE, .lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
 /* ---- asking the other processes ---- */
 
-struct report {
-    struct journal_point end;
-    struct journal_point seen[JOURNAL_POINTS]; /* from the first response, and so older than any later `end` */
-    bool has_responded;
-    bool is_pending; /* the current round waits for this process */
-};
-
-/** The home processes of all nodes, or their second processes. */
+/** The connections to the home processes of all nodes, or to their second processes. */
 struct side {
     struct round *round;
+    uint32_t number;
     struct dialler dialler;
-    struct report of[GRID_NODES_MAX];
+    bool is_pending[GRID_NODES_MAX]; /* The round waits for this process. */
 };
-
-/** The processes that a round queries. */
-enum scope { SCOPE_ALL, SCOPE_UNHEARD, SCOPE_OWN_NODE };
 
 struct round {
     struct ev_loop *loop; /* owned */
     struct side sides[2];
-    enum scope scope;
     uint32_t pending;
-    uint32_t reports;   /* number of responses with evidence in this round */
-    bool lacks_partner; /* the node's other process did not respond to the last recheck() */
-    bool was_cut_off;   /* a process closed its connection without a response, as it does when it starts to serve */
+    struct proof proof;
 };
 
 static bool is_over(void)
@@ -93,11 +78,12 @@ static struct outgoing *build_query(void)
 
 static void finish_query(struct side *side, uint32_t node, bool was_cut_off)
 {
-    if (!side->of[node].is_pending)
+    if (!side->is_pending[node])
         return;
-    side->of[node].is_pending = false;
+    side->is_pending[node] = false;
     side->round->pending--;
-    side->round->was_cut_off |= was_cut_off;
+    if (was_cut_off)
+        proof_add_cut_off(&side->round->proof);
 }
 
 static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
@@ -109,20 +95,18 @@ static void lost_cb(void *arg, uint32_t node, const struct err *err UNUSED)
 static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes)
 {
     struct side *side = arg;
-    struct report *report = &side->of[node];
+    struct proof_report report;
     if (dialler_is_greeting(&side->dialler, node)) { /* a process that does not serve refuses only the Hello */
         dialler_accept(&side->dialler, node);
         return;
     }
     Mcomp__V1__Response *response = mcomp__v1__response__unpack(NULL, bytes, body);
     if (response && response->result_case == MCOMP__V1__RESPONSE__RESULT_RECOVER &&
-        response->recover->journal_end.len == sizeof report->end &&
-        response->recover->journal_seen.len == sizeof report->seen) {
-        memcpy(&report->end, response->recover->journal_end.data, sizeof report->end);
-        if (!report->has_responded)
-            memcpy(report->seen, response->recover->journal_seen.data, sizeof report->seen);
-        side->round->reports++;
-        report->has_responded = true;
+        response->recover->journal_end.len == sizeof report.end &&
+        response->recover->journal_seen.len == sizeof report.seen) {
+        memcpy(&report.end, response->recover->journal_end.data, sizeof report.end);
+        memcpy(report.seen, response->recover->journal_seen.data, sizeof report.seen);
+        proof_add_report(&side->round->proof, node, side->number, &report);
     }
     finish_query(side, node, response && response->status == MCOMP__V1__STATUS__STATUS_UNAVAILABLE);
     mcomp__v1__response__free_unpacked(response, NULL);
@@ -132,88 +116,54 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher UNUSED, int e
 {
 }
 
-/** Returns true if that node's journal has points of this one, or this one has points of it. */
-static bool is_neighbour(uint32_t node)
+static void query_side(struct round *round, uint32_t number)
 {
-    uint32_t distance = node > self.node ? node - self.node : self.node - node;
-    return distance <= JOURNAL_POINTS || config_node_count(self.config) - distance <= JOURNAL_POINTS;
-}
-
-static void query_side(struct round *round, bool second)
-{
-    struct side *side = &round->sides[second];
+    struct side *side = &round->sides[number];
     const struct dialler_callbacks calls = {
         .build_greeting = build_hello_cb, .frame = frame_cb, .lost = lost_cb, .arg = side};
     struct err ignored; /* without responses there is no proof */
     side->round = round;
+    side->number = number;
     dialler_close(&side->dialler);
-    bool is_open = dialler_open(&side->dialler, self.config, second ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES,
+    bool is_open = dialler_open(&side->dialler, self.config, number ? LOOKUP_SECOND_PROCESSES : LOOKUP_HOME_PROCESSES,
                                 round->loop, FRAME_OVERHEAD_BYTES, &calls, &ignored) == MCOMP_OK;
-    for (uint32_t node = 0; node < config_node_count(self.config); node++) {
-        struct report *report = &side->of[node];
-        bool is_self = node == self.node && second == self.second;
-        if (atomic_load(&self.old_node) == NO_NODE) /* a proof needs current ends, but outlasts a stopped process */
-            report->end = (struct journal_point){0};
-        if (is_self && evidence_get_end(&report->end))
-            memcpy(report->seen, evidence_get().seen, sizeof report->seen);
-        bool is_in_scope = round->scope == SCOPE_OWN_NODE
-                               ? node == self.node
-                               : is_neighbour(node) && (round->scope == SCOPE_ALL || !report->has_responded);
-        struct outgoing *query = is_open && !is_self && is_in_scope ? build_query() : NULL;
-        report->is_pending = query != NULL;
-        round->pending += report->is_pending;
+    for (uint32_t node = 0; node < round->proof.nodes; node++) {
+        struct outgoing *query = is_open && proof_must_query(&round->proof, node, number) ? build_query() : NULL;
+        side->is_pending[node] = query != NULL;
+        round->pending += query != NULL;
         if (query)
             dialler_send(&side->dialler, node, query);
     }
 }
 
-static void run_round(struct round *round, enum scope scope, uint64_t deadline_ns)
+/** Returns false if the process has not loaded its journal. */
+static bool get_own_report(struct proof_report *report)
 {
+    bool is_loaded = evidence_get_end(&report->end);
+    memcpy(report->seen, evidence_get().seen, sizeof report->seen);
+    return is_loaded;
+}
+
+static enum proof_verdict run_round(struct round *round)
+{
+    struct proof *proof = &round->proof;
+    struct proof_report own;
     ev_timer tick;
-    round->scope = scope;
-    round->pending = round->reports = 0;
-    round->was_cut_off = false;
+    proof_begin_round(proof, config_node_count(self.config), get_own_report(&own) ? &own : NULL);
+    round->pending = 0;
     ev_now_update(round->loop);
     for (uint32_t side = 0; side < self.config->copies; side++)
         query_side(round, side);
     ev_timer_init(&tick, tick_cb, TICK_MS / 1e3, TICK_MS / 1e3);
     ev_timer_start(round->loop, &tick);
-    while (round->pending && !(scope == SCOPE_ALL ? is_over() : atomic_load(&self.is_stopping)) &&
-           clock_mono_ns() < deadline_ns)
+    while (round->pending && !(proof->scope == PROOF_SCOPE_ALL ? is_over() : atomic_load(&self.is_stopping)) &&
+           clock_mono_ns() < proof->deadline_ns)
         ev_run(round->loop, EVRUN_ONCE);
     ev_timer_stop(round->loop, &tick);
+    return proof_end_round(proof, clock_mono_ns());
 }
 
-/* ---- the proof ---- */
-
-/** Returns true if any process has seen a later point than `end`. */
-static bool has_seen_beyond(const struct round *round, struct journal_point end)
-{
-    for (uint32_t i = 0; i < 2 * config_node_count(self.config); i++) {
-        const struct journal_point *seen = round->sides[i % 2].of[i / 2].seen;
-        for (uint32_t j = 0; j < JOURNAL_POINTS; j++)
-            if (seen[j].stream == end.stream && seen[j].position > end.position)
-                return true;
-    }
-    return false;
-}
-
-/** Returns true if all journals of the node lack records that had been durable. */
-static bool is_old(const struct round *round, uint32_t node)
-{
-    struct journal_point home = round->sides[0].of[node].end,
-                         other = round->sides[self.config->copies > 1].of[node].end;
-    return home.stream && home.stream == other.stream &&
-           has_seen_beyond(round, home.position > other.position ? home : other);
-}
-
-static uint32_t find_old_node(const struct round *round)
-{
-    for (uint32_t node = 0; node < config_node_count(self.config); node++)
-        if (is_old(round, node))
-            return node;
-    return NO_NODE;
-}
+/* ---- the thread ---- */
 
 static void sleep_until(uint64_t until_ns)
 {
@@ -226,20 +176,12 @@ static void sleep_until(uint64_t until_ns)
 static void compare(struct round *round)
 {
     char text[ERR_TEXT_BYTES];
-    uint64_t deadline_ns = clock_mono_ns() + TIMEOUT_NS;
-    for (uint32_t suspect = NO_NODE, retries = 0; !is_over();) {
-        run_round(round, SCOPE_ALL, deadline_ns);
-        uint32_t found = find_old_node(round);
-        if (found == NO_NODE && (!round->was_cut_off || retries++ == RETRIES || clock_mono_ns() >= deadline_ns))
-            return;
-        /* A point may have been issued after its node had responded, so the first round only gives a suspect. */
-        bool is_proven = found != NO_NODE && found == suspect;
-        if (is_proven && atomic_exchange(&self.old_node, found) != found)
+    struct proof *proof = &round->proof;
+    proof_start(proof, clock_mono_ns());
+    for (enum proof_verdict verdict; !is_over() && (verdict = run_round(round)) != PROOF_NONE;) {
+        if (verdict == PROOF_REFUSE && atomic_exchange(&self.old_node, proof->old_node) != proof->old_node)
             log_line(LOG_ERROR, "journal", "compare", "", "%s", comparison_copy_refusal(text));
-        suspect = found;
-        sleep_until(is_proven ? clock_mono_ns() + REPEAT_NS : 0);
-        if (found != NO_NODE)
-            deadline_ns = clock_mono_ns() + TIMEOUT_NS;
+        sleep_until(verdict == PROOF_REFUSE ? clock_mono_ns() + PROOF_REPEAT_NS : 0);
     }
 }
 
@@ -250,20 +192,16 @@ static bool has_no_end(void)
     return !evidence_get_end(&end) || !end.stream;
 }
 
-/** Looks for a proof against this node among the processes that have started since. Each is queried until it has
- *  responded once, so that the queries of two processes do not prompt each other for ever. */
+/** Looks for a proof against this node while it serves. */
 static void recheck(struct round *round)
 {
-    uint32_t retries = 0;
-    atomic_store(&self.old_node, NO_NODE);
-    run_round(round, SCOPE_UNHEARD, clock_mono_ns() + TIMEOUT_NS);
-    if (!round->reports && !round->lacks_partner)
-        return;
-    do /* the ends must be newer than the points */
-        run_round(round, SCOPE_OWN_NODE, clock_mono_ns() + TIMEOUT_NS);
-    while (round->was_cut_off && retries++ < RETRIES);
-    round->lacks_partner = self.config->copies > 1 && !round->reports;
-    if (!is_old(round, self.node))
+    enum proof_verdict verdict;
+    atomic_store(&self.old_node, PROOF_NO_NODE);
+    proof_start_recheck(&round->proof, clock_mono_ns());
+    do
+        verdict = run_round(round);
+    while (verdict == PROOF_CONTINUE);
+    if (verdict != PROOF_OWN_IS_OLD)
         return;
     comparison_set_doubt(JOURNAL_DOUBT_OLD);
     if (has_no_end()) /* an operator has accepted the journals meanwhile */
@@ -290,6 +228,8 @@ static void *comparison_main(void *arg UNUSED)
 {
     (void)pthread_setname_np(pthread_self(), "comparison");
     struct round *round = calloc(1, sizeof *round);
+    if (round)
+        proof_init(&round->proof, self.node, self.second, self.config->copies);
     for (bool must_compare; wait_for_work(&must_compare);) {
         bool is_open = round && (round->loop = ev_loop_new(EVFLAG_AUTO));
         if (is_open && must_compare) /* which does nothing unless it is still required */
@@ -369,12 +309,12 @@ bool comparison_allows_serving(void)
 const char *comparison_copy_refusal(char text[ERR_TEXT_BYTES])
 {
     enum journal_doubt doubt = comparison_get_doubt();
-    uint32_t node = atomic_load(&self.is_required) ? atomic_load(&self.old_node) : NO_NODE;
+    uint32_t node = atomic_load(&self.is_required) ? atomic_load(&self.old_node) : PROOF_NO_NODE;
     text[0] = 0;
-    if (node != NO_NODE || doubt == JOURNAL_DOUBT_OLD)
+    if (node != PROOF_NO_NODE || doubt == JOURNAL_DOUBT_OLD)
         snprintf(text, ERR_TEXT_BYTES,
                  JOURNALS_DIFFER_TEXT ": node %" PRIu32 " lacks changes that it had stored. " REMEDY_TEXT,
-                 node != NO_NODE ? node : self.node);
+                 node != PROOF_NO_NODE ? node : self.node);
     else if (doubt)
         snprintf(text, ERR_TEXT_BYTES,
                  "the journal of node %" PRIu32
@@ -385,9 +325,9 @@ const char *comparison_copy_refusal(char text[ERR_TEXT_BYTES])
 
 void comparison_handle(const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResult *result)
 {
-    static _Thread_local struct report report;
+    static _Thread_local struct proof_report report;
     static _Thread_local char refusal[ERR_TEXT_BYTES];
-    bool is_loaded = evidence_get_end(&report.end);
+    bool is_loaded = get_own_report(&report);
     if (request->accept_journals && is_loaded) {
         if (comparison_copy_refusal(refusal)[0])
             log_line(LOG_WARN, "recover", "done", "",
@@ -396,7 +336,6 @@ void comparison_handle(const Mcomp__V1__Recover *request, Mcomp__V1__RecoverResu
         comparison_set_doubt(JOURNAL_DOUBT_NONE);
         comparison_waive();
     } else if (request->compare_journals && is_loaded) {
-        memcpy(report.seen, evidence_get().seen, sizeof report.seen);
         result->journal_end = (ProtobufCBinaryData){sizeof report.end, (uint8_t *)&report.end};
         result->journal_seen = (ProtobufCBinaryData){sizeof report.seen, (uint8_t *)report.seen};
         result->journal_refusal = (char *)comparison_copy_refusal(refusal);

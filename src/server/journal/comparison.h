@@ -4,7 +4,7 @@
  *  A thread queries the other processes for their evidence (evidence.h). It finds a proof if one journal has seen a
  * durable point of a node that none of that node's journals reaches. Whatever is unknown or does not respond proves
  * nothing. A process that serves already looks for a proof against its own node whenever another process queries it.
- * docs/internals/journal.md has the argument. */
+ * core/journal/proof.h makes the decisions. */
 #ifndef SERVER_JOURNAL_COMPARISON_H
 #define SERVER_JOURNAL_COMPARISON_H
 

@@ -184,10 +184,10 @@ class Pacing(JobQueueTestCase):
         def check():
             session = txn.Session(self.connection)
             self.cut()
-            before = self.call_ok("stats")["jobs_handed_to_workers"]
+            before = self.call_ok("status")["jobs_handed_to_workers"]
             self.result(session.execute(1, writes=[txn.write(4 * MIB + i * PAGE, b"\0") for i in range(64)]))
             with timing():
-                self.assertGreater(self.call_ok("stats")["jobs_handed_to_workers"], before)
+                self.assertGreater(self.call_ok("status")["jobs_handed_to_workers"], before)
 
         self.repeat(check)
 
