@@ -47,21 +47,6 @@ static bool is_nan(enum number_type type, const uint8_t *element)
 
 /* ---- Update ---- */
 
-struct undo_check {
-    const uint8_t *old, *row, *undo;
-    uint64_t length, saved;
-};
-
-/** Implements kernels_saved. Rolling back must have been possible all the time. */
-static void check_saved(void *arg, uint64_t bytes)
-{
-    struct undo_check *check = arg;
-    uint64_t before = check->saved;
-    MC_ASSERT(bytes > before && bytes <= check->length && memcmp(check->undo, check->old, bytes) == 0);
-    MC_ASSERT(memcmp(check->row + before, check->old + before, check->length - before) == 0);
-    check->saved = bytes;
-}
-
 /** Updates `row` one element at a time. `selected` gets a 1 at the offset of each. */
 static uint32_t update_singly(const struct numeric_update *update, uint64_t repeats, uint8_t *row, uint64_t length,
                               uint8_t *selected)
@@ -86,18 +71,35 @@ static uint32_t update_singly(const struct numeric_update *update, uint64_t repe
     return exceptions;
 }
 
+/** Puts a row and its progress into the state that a kill leaves while the element at `offset` changes. */
+static void interrupt_at(uint64_t offset, uint64_t size, uint8_t *row, const uint8_t *new_row,
+                         struct update_progress *progress)
+{
+    memcpy(row, new_row, offset);
+    memcpy(progress->saved, row + offset, size);
+    memset(row + offset, 0x55, size);
+    progress->window = UINT64_C(1) << 32 | offset;
+}
+
 static void check_update(const struct numeric_update *update, uint64_t repeats, const uint8_t *data, uint64_t length)
 {
+    enum { COPIED, IN_PLACE, RESUMED };
     const struct txn_item row = {.length = length, .repeats = repeats};
-    uint8_t *found = malloc(length), *expected = malloc(length), *undo = malloc(length), *selected = calloc(length, 1);
-    MC_ASSERT(found && expected && undo && selected);
+    uint8_t *found = malloc(length), *expected = malloc(length), *selected = calloc(length, 1);
+    MC_ASSERT(found && expected && selected);
     uint32_t exceptions = update_singly(update, repeats, memcpy(expected, data, length), length, selected);
-    for (int is_in_place = 0; is_in_place <= (repeats == 1); is_in_place++) {
-        struct undo_check check = {data, memcpy(found, data, length), undo, length, 0};
-        if (!is_in_place)
+    const uint8_t *cut = memchr(selected + length * data[0] / 256, 1, length - length * data[0] / 256);
+    for (int way = COPIED; way <= (repeats > 1 ? COPIED : cut ? RESUMED : IN_PLACE); way++) {
+        struct update_progress progress = {.exceptions = way == RESUMED ? exceptions : 0};
+        if (way == COPIED)
             memset(found, 0, length);
-        uint32_t raised = is_in_place ? kernels_update_in_place(update, found, length, undo, check_saved, &check)
-                                      : kernels_update(update, &row, 1, data, 0, found);
+        else
+            memcpy(found, data, length);
+        if (way == RESUMED)
+            interrupt_at((uint64_t)(cut - selected), number_bytes(update->type), found, expected, &progress);
+        uint32_t raised = way == COPIED ? kernels_update(update, &row, 1, data, 0, found)
+                                        : kernels_update_in_place(update, found, length, &progress);
+        MC_ASSERT(kernels_can_resume(update, length, &progress));
         for (uint64_t at = 0; at < length; at++) {
             if (selected[at] && is_nan(update->type, found + at) && is_nan(update->type, expected + at))
                 at += number_bytes(update->type) - 1;
@@ -109,7 +111,6 @@ static void check_update(const struct numeric_update *update, uint64_t repeats, 
     }
     free(found);
     free(expected);
-    free(undo);
     free(selected);
 }
 

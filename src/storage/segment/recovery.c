@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
+#include "storage/segment/in_place.h"
 #include "storage/segment/redo.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -132,19 +133,25 @@ static enum mcomp_status check_session(struct segment *segment, uint32_t number,
 static enum mcomp_status check_named_lane(struct segment *segment, struct redo_record *redo, struct err *err)
 {
     struct sessions *sessions = &segment->sessions;
-    if (atomic_load(&redo->valid) != REDO_VALID_LANE)
+    uint32_t valid = atomic_load(&redo->valid);
+    if (valid != REDO_VALID_LANE && valid != REDO_VALID_UPDATE)
         return MCOMP_OK;
     const struct redo_lane *named = redo_lane(redo, layout_redo_section(segment->header)->element_bytes);
     uint64_t number = named->lane;
     if (number / LANES >= sessions->count || sessions->session[number / LANES].generation == 0)
         return damaged(segment, number, "a write names it, but its session is free", err);
     uint64_t now = lane_get(lane_at(sessions, number)), then = named->word;
-    if (then == now)
+    if (then == now && valid == REDO_VALID_LANE)
         return MCOMP_OK;
     if (then != lane_word(lane_sequence(then), LANE_COMMITTED, LANE_REASON_NONE) ||
-        now != lane_word(lane_sequence(then), LANE_ABORTED, LANE_REASON_NONE))
+        (now != then && now != lane_word(lane_sequence(then), LANE_ABORTED, LANE_REASON_NONE)))
         return damaged(segment, number, "a write names it, but belongs to another transaction", err);
-    const char *wrong = check_lane(segment, number, then);
+    const char *wrong = now == then ? NULL : check_lane(segment, number, then);
+    if (!wrong && valid == REDO_VALID_UPDATE) {
+        struct lane_body body;
+        lane_body_find(sessions, lane_at(sessions, number), then, &body);
+        wrong = body.answer_bytes == UPDATE_ANSWER_BYTES ? NULL : "an update names it, but it has another answer";
+    }
     return wrong ? damaged(segment, number, wrong, err) : MCOMP_OK;
 }
 
@@ -159,6 +166,25 @@ static enum mcomp_status check_all(struct segment *segment, struct err *err)
     for (uint64_t i = 0; code == MCOMP_OK && (redo = redo_at(segment->header, base, i)) != NULL; i++)
         code = check_named_lane(segment, redo, err);
     return code;
+}
+
+/* Completes the updates in place that a kill has interrupted. Returns their number. */
+static uint64_t finish_updates(struct segment *segment)
+{
+    uint64_t finished = 0;
+    struct redo_record *redo;
+    for (uint64_t i = 0; (redo = redo_at(segment->header, segment->object.base, i)) != NULL; i++) {
+        if (atomic_load(&redo->valid) != REDO_VALID_UPDATE)
+            continue;
+        const struct redo_lane *named = redo_lane(redo, layout_redo_section(segment->header)->element_bytes);
+        struct layout_lane *lane = lane_at(&segment->sessions, named->lane);
+        struct lane_body body;
+        lane_body_find(&segment->sessions, lane, named->word, &body);
+        lane_set_parts(&segment->sessions, lane, &body);
+        in_place_finish_locked(&segment->preserve, redo, body.answer, lane, named->word);
+        finished++;
+    }
+    return finished;
 }
 
 /* Store the writes of transactions that were being committed: all of them again, so that nothing depends on how far they had come. And give back what those
@@ -210,7 +236,8 @@ enum mcomp_status recovery_run(struct segment *segment, uint64_t *finished, stru
     if (code != MCOMP_OK)
         return code;
     journaled_mark_unfinished(segment); /* first: killed in between, the next server must find the same stripes */
-    *finished = redo_finish_all(&segment->preserve, segment->object.base, segment->sessions.table);
+    *finished = finish_updates(segment);
+    *finished += redo_finish_all(&segment->preserve, segment->object.base, segment->sessions.table);
     note_annexes(&segment->sessions);
     *finished += finish_commits(segment);
     return MCOMP_OK;

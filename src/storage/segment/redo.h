@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Redo records, and with them every store into the segment's bytes: nothing outside redo.h, redo.c and undo.c changes one.
+/** Redo records, and with them every store into the segment's bytes: nothing outside redo.h, redo.c and in_place.c changes one.
  *
  *  A write puts its new bytes in its record, marks the record valid, stores the bytes in the segment and unmarks it. Killed before the
  *  mark it has changed nothing; killed after it, segment_open stores the bytes again, all of them, and so finishes it. */
@@ -29,6 +29,9 @@ static inline void redo_fill(struct redo_record *redo, uint64_t offset, uint64_t
     copy_in(redo_data(redo), data, length);
 }
 
+/** A record with this many bytes is stored faster without the CPU's caches. */
+#define REDO_STREAM_BYTES_MIN (256u << 10)
+
 /** Store the bytes of a filled record into the segment's bytes at `bytes`. */
 void redo_apply_ranges(struct redo_record *redo, uint8_t *bytes);
 
@@ -45,7 +48,7 @@ static ALWAYS_INLINE void redo_apply_known_locked(struct preserve *preserve, str
     preserve_before_record(preserve, redo, one_range, offset, length);
     copy_fence_before_stores();
     copy_compiler_barrier();
-    if (one_range)
+    if (one_range && length < REDO_STREAM_BYTES_MIN)
         copy_in(bytes + offset, &redo->range[1], length);
     else
         redo_apply_ranges(redo, bytes);

@@ -20,8 +20,9 @@
        */
 #endif
 
-#ifndef SEGMENT_BROKEN_LATE_UNDO
-#define SEGMENT_BROKEN_LATE_UNDO 0 /* an undo record lags one byte behind the bytes that an update changes */
+#ifndef SEGMENT_BROKEN_STALE_WINDOW
+#define SEGMENT_BROKEN_STALE_WINDOW 0 /* an update in place overwrites its saved elements while the window names them \
+                                       */
 #endif
 
 #ifdef SEGMENT_TEST_PAUSE
