@@ -78,29 +78,27 @@ static enum mcomp_status send_chunk(struct part_copy *copy)
                                   : status;
 }
 
-/** Adds a page of the target to the chunk, which is sent first if it is full. */
-static enum mcomp_status add_page(struct part_copy *copy, uint64_t offset, const void *bytes)
+/** Adds the page that follows the filled bytes of the buffer, as the target's page at this offset. A full chunk is
+ * sent, so the buffer always has space for a page. */
+static enum mcomp_status add_page(struct part_copy *copy, uint64_t offset)
 {
-    enum mcomp_status status =
-        copy->filled_bytes + PAGE_BYTES > copy->buffer_bytes || copy->range_count == COPY_RANGES_MAX ? send_chunk(copy)
-                                                                                                     : MCOMP_OK;
     struct copy_range *last = copy->range_count > 0 ? &copy->range[copy->range_count - 1] : NULL;
-    if (status != MCOMP_OK)
-        return status;
     if (last && last->offset + last->bytes == offset)
         last->bytes += PAGE_BYTES;
     else
         copy->range[copy->range_count++] = (struct copy_range){offset, PAGE_BYTES};
-    memcpy(copy->buffer + copy->filled_bytes, bytes, PAGE_BYTES);
     copy->filled_bytes += PAGE_BYTES;
-    return MCOMP_OK;
+    bool is_full = copy->filled_bytes + PAGE_BYTES > copy->buffer_bytes || copy->range_count == COPY_RANGES_MAX;
+    return is_full ? send_chunk(copy) : MCOMP_OK;
 }
 
 /** Adds the pages of an enlarged slot table that one page of the source's table becomes. The words name their blocks
  *  explicitly, because the block of a zero word depends on the number of slots. */
-static enum mcomp_status add_enlarged_table_page(struct part_copy *copy, uint64_t offset, const uint8_t *page)
+static enum mcomp_status add_enlarged_table_page(struct part_copy *copy, uint64_t offset, const uint8_t *table_page)
 {
     enum { WORDS = PAGE_BYTES / DICT_WORD_BYTES };
+    uint8_t page[PAGE_BYTES];
+    memcpy(page, table_page, sizeof page); /* The original is in the buffer, which is about to be overwritten. */
     const struct dict *source = &copy->part->dict;
     uint32_t factor = copy->layout.slots / source->slots,
              first_slot = (uint32_t)((offset - DICT_TABLE_AT) / DICT_WORD_BYTES), words[WORDS];
@@ -110,7 +108,8 @@ static enum mcomp_status add_enlarged_table_page(struct part_copy *copy, uint64_
             uint32_t index = (uint32_t)(((uint64_t)i * WORDS + j) / factor);
             words[j] = dict_block_of_slot(source, first_slot + index, le32_get(page + index * DICT_WORD_BYTES)) + 1;
         }
-        status = add_page(copy, dict_slot_offset(first_slot * factor + i * WORDS), words);
+        memcpy(copy->buffer + copy->filled_bytes, words, sizeof words);
+        status = add_page(copy, dict_slot_offset(first_slot * factor + i * WORDS));
     }
     return status;
 }
@@ -131,10 +130,10 @@ static enum mcomp_status copy_page(struct part_copy *copy, uint64_t offset, stru
     /* before the bytes, so that no change is missed */
     uint64_t writes = segment_page_writes(segment, copy->part->offset + offset) + 1;
     bool is_new = *copied_writes == 0;
-    uint8_t page[PAGE_BYTES];
+    uint8_t *page = copy->buffer + copy->filled_bytes;
     if (writes == *copied_writes || (!is_new && DEFECT(NO_DIRTY_PAGES)))
         return MCOMP_OK;
-    if (segment_read(segment, copy->part->offset + offset, sizeof page, page, true) != SEGMENT_DONE) {
+    if (segment_read(segment, copy->part->offset + offset, PAGE_BYTES, page, true) != SEGMENT_DONE) {
         pass->is_complete = false;
         return MCOMP_OK;
     }
@@ -147,10 +146,9 @@ static enum mcomp_status copy_page(struct part_copy *copy, uint64_t offset, stru
     if (is_new && is_zero_page(page))
         return MCOMP_OK;
     if (offset >= source->first)
-        return add_page(copy, offset - source->first + copy->layout.first, page);
+        return add_page(copy, offset - source->first + copy->layout.first);
     /* the table, or due times */
-    return add_page(copy, offset < table_end ? offset : offset - table_end + dict_slot_offset(copy->layout.slots),
-                    page);
+    return add_page(copy, offset < table_end ? offset : offset - table_end + dict_slot_offset(copy->layout.slots));
 }
 
 enum mcomp_status part_copy_pass(struct part_copy *copy, uint64_t until_ns, struct copy_pass *pass)
