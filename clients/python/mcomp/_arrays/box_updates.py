@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 ASSIGN = 7  # of RowUpdate.Operation
 UPDATE_BYTES = 4 << 20  # a node locks this much at a time
 SLOW_ELEMENTS = 1 << 19  # or this many elements, if it computes them one by one
+LOGGED_UPDATE_BYTES = 1 << 20  # with a journal or a backup, other calls wait until all of it is logged
 OPERAND_BYTES = 1 << 20  # longer requests would leave the CPU's cache
 FAST_UFUNCS = None, np.add, np.subtract, np.multiply, np.true_divide, np.minimum, np.maximum
 FAST_UFUNCS += np.bitwise_and, np.bitwise_or, np.bitwise_xor  # type: ignore[assignment]
@@ -80,6 +81,8 @@ def _cut(store: GridStore, nested: Nested, arithmetic: Arithmetic, operands: Arr
     is_fast = arithmetic.ufunc in FAST_UFUNCS and nested.run > layout.itemsize and not has_mask
     spacing = nested.extents[0] // layout.size
     preferred = UPDATE_BYTES if is_fast else min(UPDATE_BYTES, SLOW_ELEMENTS * spacing)
+    if store.logs_changes:
+        preferred = min(preferred, LOGGED_UPDATE_BYTES)
     if operands.size == layout.size:
         preferred = min(preferred, OPERAND_BYTES * spacing // size)
     room = limit - wire.WORD_BYTES - (limit // 8 + 1 if has_mask else 0)
