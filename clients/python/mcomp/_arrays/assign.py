@@ -106,9 +106,10 @@ def _is_ready(target: ArrayBase, value: Any) -> bool:
     that."""
     return (
         value.__class__ is np.ndarray
-        and (value.shape, value.dtype) == (target.shape, target.dtype)
+        and value.shape == target.layout.shape
+        and value.dtype == target.layout.dtype
         and value.flags.c_contiguous
-        and not (target.dtype.names or target.store.is_async or may_alias(target, value))
+        and not (value.dtype.names or target.store.is_async or may_alias(target, value))
     )
 
 
@@ -222,10 +223,11 @@ async def _assign_repeated(target: ArrayBase, value: Any) -> Any:
 async def assign(target: ArrayBase, value: Any) -> None:
     """Does ``target[...] = value``."""
     target._check_writable()
-    if target.nbytes >= REPEATED_BYTES_MIN and value is not None:
-        if _is_ready(target, value) and target.layout.strides == value.strides:
-            await _write(target, value, target._reaches_directory())
-            return
+    layout = target.layout
+    if _is_ready(target, value) and layout.strides == value.strides and value.size and not target.store.takes_end:
+        await target._grid_store.write_run(layout, layout.address, value.reshape(-1).view("u1").data)
+        return
+    if layout.nbytes >= REPEATED_BYTES_MIN and value is not None:
         value = await _assign_repeated(target, value)
         if value is None:
             return

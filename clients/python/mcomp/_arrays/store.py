@@ -249,13 +249,16 @@ class GridStore(Store):
             if run < min(LONG_RUN_BYTES, layout.nbytes // MULTI_RANGES_MAX) and await try_assign(self, layout, data):
                 return
         for buffers in layout.writing(data):
-            if len(buffers) == 1 and len(buffers[0][1]) > self.request_bytes:
-                await self._write_long(layout, *buffers[0])
+            if len(buffers) == 1:
+                await self.write_run(layout, *buffers[0])
             else:
                 await self.run(self.transfer(layout, buffers, True))
 
-    async def _write_long(self, layout: Strided, address: int, view: memoryview) -> None:
-        """Writes contiguous elements in requests of whole rows, each with its own timeout."""
+    async def write_run(self, layout: Strided, address: int, view: memoryview) -> None:
+        """Writes contiguous elements. More than one request are divided into whole rows, each with its own timeout."""
+        if len(view) <= self.request_bytes:
+            await self.run(self._transfer([(address, view)], True, None))
+            return
         config, shape = self.grid.config, layout.in_address_order().shape
         sizes = (math.prod(shape[axis:]) * layout.itemsize for axis in range(1, len(shape) + 1))
         row = next((size for size in sizes if size <= self.request_bytes), self.request_bytes)

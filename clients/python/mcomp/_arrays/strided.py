@@ -122,7 +122,13 @@ class Strided:
     def select(self, key: Any) -> Strided:
         """Returns the layout of ``self[key]``. Strings in the key select record fields, nested in order. Raises
         TypeError, IndexError or ValueError."""
-        keys, found = as_tuple(key), Strided()
+        found = Strided()
+        if key.__class__ is slice and self.shape:  # the most common key
+            rows, stride = range(self.shape[0])[key], self.strides[0]
+            found.address, found.dtype = self.address + (rows.start * stride if rows else 0), self.dtype
+            found.shape, found.strides = (len(rows), *self.shape[1:]), (rows.step * stride, *self.strides[1:])
+            return found
+        keys = as_tuple(key)
         address, axis = self.address, 0
         shape: list[int] = []
         strides: list[int] = []
