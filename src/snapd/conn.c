@@ -20,6 +20,7 @@
 #include "snapd/round/member.h"
 
 #define STALL_NS 30000000000u /* half a frame, or answers that are not taken, are waited for so long */
+#define YIELD_NS 1000000000u  /* A fetch that reads nothing for this long is closed if others wait for its buffers. */
 #define FINISH_NS 2000000000u /* how long we wait for the client to read our last words */
 
 void conn_log(struct conn *conn, enum mcomp_status code, const char *op, const char *what)
@@ -41,23 +42,25 @@ void conn_log_operation(const struct conn *conn, const char *op, const char *fil
 
 /* ---- buffers ---- */
 
-/** Submits waiting PullFile requests whose responses fit in half of the buffers. The other half is for rounds. Each
- *  connection gets only a share, so that a client that does not read cannot block the others. */
+/** Submits waiting PullFile requests whose responses fit in the buffers. Each connection gets one response at a time. */
 static void start_file_pulls(struct conns *conns)
 {
     struct task_list waiting = conns->file_pulls;
     conns->file_pulls = (struct task_list){0};
+    conns->lacks_file_buffers = false;
     for (struct task *task; (task = task_list_take(&waiting));) {
         struct conn *conn = task->conn;
         if (conn->abandoned) {
             snapd_return(conns->snapd, task);
-        } else if (conn->held >= CONN_UNSENT_MAX || conns->held + EXCHANGE_PULL_BYTES > CONNS_HELD_MAX / 2) {
+        } else if (conn->held > 0 || conns->file_held + EXCHANGE_PULL_BYTES > CONNS_FILE_HELD_MAX) {
+            conns->lacks_file_buffers |= conn->held == 0;
             task_list_put(&conns->file_pulls, task);
         } else {
             task->bytes = EXCHANGE_PULL_BYTES;
             conn->pull_bytes += task->bytes;
             conn->held += task->bytes;
-            conns->held += task->bytes;
+            conn->holds_file = true;
+            conns->file_held += task->bytes;
             files_submit_task(conns->snapd->files, task);
         }
     }
@@ -65,8 +68,9 @@ static void start_file_pulls(struct conns *conns)
 
 static void count_held(struct conn *conn, uint64_t held)
 {
-    conn->conns->held += held - conn->held;
+    *(conn->holds_file ? &conn->conns->file_held : &conn->conns->held) += held - conn->held;
     conn->held = held;
+    conn->holds_file &= held > 0;
     start_file_pulls(conn->conns);
 }
 
@@ -300,6 +304,10 @@ static void tick_conn(struct conn *conn, uint64_t now_ns)
     if (stream_is_open(stream) && conn->rights)
         see_end(conn);
     if (!stream_is_open(stream)) {
+        bury(conn);
+    } else if (conn->holds_file && conn->conns->lacks_file_buffers && stream->unsent > 0 && silent_ns > YIELD_NS) {
+        conn_log(conn, MCOMP_RESOURCE_EXHAUSTED, "close", "the client does not read its responses, and other fetches need their buffers");
+        stream_close(stream);
         bury(conn);
     } else if (stream->finishing ? now_ns > conn->finish_ns + FINISH_NS : silent_ns > STALL_NS && (stream_has_part(stream) || stream->unsent > 0)) {
         if (!stream->finishing)

@@ -20,6 +20,7 @@
 #define CONN_TASKS_MAX 16u           /* requests of one connection that others have in hand; then its input waits */
 #define CONN_UNSENT_MAX (2u << 20)   /* bytes that the socket has not taken; then its input waits */
 #define CONNS_HELD_MAX (16u << 20)   /* bytes of captured pages on their way to all connections; then Pull is refused */
+#define CONNS_FILE_HELD_MAX (16u << 20) /* Bytes of responses to PullFile on all connections. Further requests wait. */
 
 struct conn;
 
@@ -30,7 +31,9 @@ struct conns {
     struct conn *first;
     uint32_t count, max;
     uint64_t last_number;
-    uint64_t held;        /* bytes of answers to Pull and PullFile that are asked for, made, or not sent */
+    uint64_t held;        /* bytes of answers to Pull that are asked for, made, or not sent */
+    uint64_t file_held;   /* Like `held`, for PullFile. */
+    bool lacks_file_buffers; /* A connection that holds no buffer is waiting for one. */
     struct task_list file_pulls; /* PullFile requests that wait for buffer space, oldest first */
     struct log_limit log_limit; /* of lines about single connections */
     ev_timer tick;
@@ -48,6 +51,7 @@ struct conn {
     uint64_t pull_bytes; /* that tasks in flight may come back with */
     char fetched[SNAPSHOT_NAME_BYTES]; /* the last file that the client fetched from, which the operation log has */
     uint64_t held;       /* this connection's part of conns->held */
+    bool holds_file;     /* `held` counts in conns->file_held instead. */
     uint16_t via;        /* a VIA_ value of oplog_line.h; not 0 once the connection has sent Impersonate */
     bool is_used;        /* it has sent a frame, so it is too late for Impersonate */
     bool froze;          /* a Freeze came over it */

@@ -216,7 +216,7 @@ class Copies(unittest.TestCase):
                 self.assertTrue(end["pull"]["complete"])
 
     def test_pulls_wait_for_buffers(self):
-        """The buffers hold eight responses. Further requests wait, also behind clients that leave without reading."""
+        """A connection gets one response at a time. Further requests wait, also behind clients that leave without reading."""
         with machines(1) as grid, contextlib.ExitStack() as stack:
             grid.fill(os.urandom(30))
             name = self.take(grid)
@@ -233,6 +233,24 @@ class Copies(unittest.TestCase):
                     response = reader.receive()
                     self.assertEqual(response["status"], "OK", response["message"])
                     self.assertEqual(response["pull"], expected)
+
+    def test_stalled_readers_do_not_block_a_fetch(self):
+        """More clients than there are buffers request parts, and never read them."""
+        with Grid(segment_size="2MiB", snapd=True, snapshot="interval = 0") as grid, contextlib.ExitStack() as stack:
+            grid.mcomp("write", "0", stdin=os.urandom(1 << 20))
+            name = take(grid)["take_snapshot"]["file"]
+            for _ in range(20):
+                reader = stack.enter_context(Exchange(grid))
+                for _ in range(16):
+                    reader.send("pull_file", name=name)
+            with Exchange(grid) as exchange:
+
+                def fetch():
+                    self.assertTrue(exchange.call("pull_file", name=name)["pull"]["chunk"])
+                    return "does not read its responses" in grid.snapds[0].log()
+
+                wait_until(fetch, what="a stalled reader to be closed")
+            self.assertIn("other fetches need their buffers", grid.snapds[0].log())
 
 
 class ByName(unittest.TestCase):
