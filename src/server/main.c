@@ -22,6 +22,7 @@
 #include "server/join/membership.h"
 #include "server/journal/salvage.h"
 #include "server/journal/startup.h"
+#include "server/monitor/disk_probe.h"
 #include "server/monitor/machine_status.h"
 #include "server/process.h"
 #include "server/recovery/state_file.h"
@@ -176,6 +177,7 @@ int main(int argc, char **argv)
         .arg = &own,
     };
     struct daemon_options given;
+    disk_probe_run_if_child(argc, argv);
     process_tune_malloc();
     int code = daemon_parse(&program, argc, argv, &given);
     if (code != DAEMON_GO_ON)

@@ -9,14 +9,17 @@
 #include "config/config.h"
 #include "mcomp.pb-c.h"
 
-/** Forks the child, if there is anything to test. Returns false if that fails. Call it once, on the main thread, before
- *  there are other threads and before the segment is mapped. */
+/** Forks the child, if there is anything to test, and replaces it whenever it dies. Returns false if out of memory.
+ * Call it once, on the main thread, before there are other threads and before the segment is mapped. */
 bool disk_probe_start(const struct config *config, uint32_t node, bool second);
+
+/** Never returns if this process was started to replace a child. Call it first in main(). */
+void disk_probe_run_if_child(int argc, char **argv);
 
 /** Kills the child, without waiting for a disk. */
 void disk_probe_stop(void);
 
-/** Fills `disk_problem` and `disk_hangs`, and clears `has_probes` if the child has died. The text is valid until this
+/** Fills `disk_problem` and `disk_hangs`, and clears `has_probes` while there is no child. The text is valid until this
  * thread's next call. Any thread. */
 void disk_probe_fill(Mcomp__V1__StatusResult *status);
 

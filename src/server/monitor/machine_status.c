@@ -61,9 +61,10 @@ void machine_status_start(const struct config *config, uint32_t node, bool secon
         snprintf(paths[i], sizeof paths[i], "%s", directories[i]);
         text_show(printable_paths[i], sizeof printable_paths[i], paths[i], strlen(paths[i]));
     }
-    has_probes = disk_probe_start(config, node, second) && periodic_start(&task) &&
-                 file_probe_start(config, node, second, has_listen_option) &&
-                 (config->copies < 2 || link_probe_start(config, node, second));
+    has_probes = disk_probe_start(config, node, second);
+    has_probes &= periodic_start(&task);
+    has_probes &= file_probe_start(config, node, second, has_listen_option);
+    has_probes &= config->copies < 2 || link_probe_start(config, node, second);
 }
 
 void machine_status_stop(void)

@@ -5,15 +5,17 @@
 import json
 import os
 import re
+import signal
 import unittest
 from pathlib import Path
 from unittest import mock
 
 from lib import case
-from lib.grid import Grid, Port
+from lib.grid import Grid, JournaledGrid, Port
 from lib.incidents import INCIDENTS, SEGMENT_BYTES, IncidentGrid
 from lib.replicated import HOME
 from lib.waiting import PATIENCE, wait_until
+from lib.wire import Connection
 
 
 def wait_for_output(grid: Grid, pattern: str, *command: str, incident: str = "") -> str:
@@ -94,6 +96,16 @@ class Health(unittest.TestCase):
         self.assertRegex(cause["remedy"], r"systemctl start mcomp.*mcomp machine replace 127\.0\.0\.2")
         self.assertNotIn(("ok", "servers"), [(one["state"], one["check"]) for one in others])
         self.assertIn("council", [one["check"] for one in others if one.get("cause") == cause["id"]])
+
+    def test_killed_disk_probe_is_replaced(self) -> None:
+        with JournaledGrid() as grid, Connection(grid.port(0)) as node:
+            server = grid.servers[0].pid
+            os.kill(int(Path(f"/proc/{server}/task/{server}/children").read_text(encoding="ascii")), signal.SIGKILL)
+            Path(grid.path("journal")).rename(grid.path("moved"))
+            Path(grid.path("journal")).touch()
+            wait_until(lambda: node.call("status")["node_status"].get("disk_problem"), what="a failed probe")
+            Path(grid.path("journal")).unlink()
+            Path(grid.path("moved")).rename(grid.path("journal"))
 
     def test_memory_disk_and_rights(self) -> None:
         with Grid(nodes=2, segment_size=SEGMENT_BYTES, tls=True) as grid:
