@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/file_format.h"
 
+#include <ctype.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -12,18 +13,31 @@
 #include "storage/snapshot/format.h"
 
 #define RESTORE_REMEDY "use 'mcomp snapshot restore'"
+#define UNPACK_REMEDY(program) "unpack it, as in '" program " -dc FILE | mcomp load --npy - NAME'"
+#define CONVERT_REMEDY "read it with Python, write it with numpy.save(), and use 'mcomp load --npy'"
+#define TEXT_BYTES_MIN 16u /* Fewer raw bytes may look like text by chance. */
 #define FETCH_REMEDY "use 'mcomp snapshot fetch'"
 
 static const struct file_format formats[] = {
     {"a .npy file", NPY_MAGIC, ".npy", "use 'mcomp load --npy' to load its array",
-     "add --npy to save an array with its type and shape", false},
+     "add --npy to save an array with its type and shape", false, false},
     {"a .npz or zip archive", "PK\3\4", ".npz",
      "load each array with 'unzip -p FILE KEY.npy | mcomp load --npy - NAME'",
-     "save each array to a .npy file with --npy", false},
-    {"a snapshot", FORMAT_MAGIC, ".mcsnap", RESTORE_REMEDY, FETCH_REMEDY, true},
-    {"a differential snapshot", FORMAT_DIFFERENTIAL_MAGIC, ".mcdiff", RESTORE_REMEDY, FETCH_REMEDY, true},
+     "save each array to a .npy file with --npy", false, false},
+    {"a snapshot", FORMAT_MAGIC, ".mcsnap", RESTORE_REMEDY, FETCH_REMEDY, true, false},
+    {"a differential snapshot", FORMAT_DIFFERENTIAL_MAGIC, ".mcdiff", RESTORE_REMEDY, FETCH_REMEDY, true, false},
 };
 #define FORMAT_COUNT (sizeof formats / sizeof *formats)
+
+/* These formats are only recognized in an input. */
+static const struct file_format compressed[] = {
+    {.description = "a gzip file", .magic = "\x1f\x8b\x08", .load_remedy = UNPACK_REMEDY("gzip")},
+    {.description = "a zstd file", .magic = "\x28\xb5\x2f\xfd", .load_remedy = UNPACK_REMEDY("zstd")},
+    {.description = "an xz file", .magic = "\3757zXZ", .load_remedy = UNPACK_REMEDY("xz")},
+    {.description = "a bzip2 file", .magic = "BZh9", .load_remedy = UNPACK_REMEDY("bzip2")},
+};
+static const struct file_format pickle = {.description = "a pickle", .load_remedy = CONVERT_REMEDY};
+static const struct file_format text = {.description = "text", .load_remedy = CONVERT_REMEDY, .has_no_header = true};
 
 const struct file_format *file_format_from_head(const void *head, size_t bytes)
 {
@@ -33,7 +47,37 @@ const struct file_format *file_format_from_head(const void *head, size_t bytes)
     return NULL;
 }
 
-const struct file_format *file_format_from_fd(int fd)
+/** Returns true if the bytes are ASCII text with a digit, and with a comma or a line break. */
+static bool is_table_of_text(const unsigned char *head, size_t bytes)
+{
+    bool has_digit = false, has_separator = false;
+    for (size_t i = 0; i < bytes && i < FILE_FORMAT_HEAD_BYTES; i++) {
+        if (head[i] > '~' || !(isprint(head[i]) || isspace(head[i])))
+            return false;
+        has_digit |= isdigit(head[i]) != 0;
+        has_separator |= head[i] == ',' || head[i] == '\n';
+    }
+    return bytes >= TEXT_BYTES_MIN && has_digit && has_separator;
+}
+
+const struct file_format *file_format_from_input(const char *name, const void *head, size_t bytes, bool expects_numbers)
+{
+    const struct file_format *format = file_format_from_head(head, bytes);
+    const char *suffix = strrchr(name, '.') ? strrchr(name, '.') : "";
+    for (size_t i = 0; i < sizeof compressed / sizeof *compressed; i++)
+        if (bytes >= strlen(compressed[i].magic) && memcmp(head, compressed[i].magic, strlen(compressed[i].magic)) == 0)
+            return &compressed[i];
+    if (format)
+        return format;
+    if (strcasecmp(suffix, ".pkl") == 0 || strcasecmp(suffix, ".pickle") == 0)
+        return &pickle;
+    return strcasecmp(suffix, ".csv") == 0 || strcasecmp(suffix, ".tsv") == 0 ||
+                   (expects_numbers && is_table_of_text(head, bytes))
+               ? &text
+               : NULL;
+}
+
+static const struct file_format *file_format_from_fd(int fd)
 {
     char head[FILE_FORMAT_HEAD_BYTES];
     ssize_t bytes = pread(fd, head, sizeof head, lseek(fd, 0, SEEK_CUR));

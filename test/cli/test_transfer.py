@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """load and save: large files, progress on a terminal, and what is left when they are interrupted."""
 import hashlib
+import gzip
 import json
 import os
 import signal
@@ -114,6 +115,11 @@ class Refusals(unittest.TestCase):
                     refused(*arguments, stdin=data)
                 self.assertEqual(other.read_bytes(), data)
             refused("load", other, 8192)
+            lines = b"x,y\n" + b"1.5,2.5\n" * 8
+            for name, data in ("a.npy.gz", gzip.compress(npy)), ("a.csv", "é;1".encode()), ("a.pkl", b"\x80\x04."), ("a.txt", lines):
+                Path(grid.path(name)).write_bytes(data)
+                refused("load", grid.path(name), "a")
+            refused("load", "-", "a", stdin=lines)
             for arguments in ("a", path), (address, 512, path), ("a", grid.path("a.NPZ")), (0, "all", grid.path("a.mcsnap")):
                 refused("save", *arguments)
             self.assertEqual((path.exists(), grid.mcomp("save", "--npy", "a", "-").stdout[-512:]), (False, npy[-512:]))

@@ -20,7 +20,7 @@
 enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
-    *source = (struct source){.fd = -1};
+    *source = (struct source){.fd = -1, .path = path};
     bool standard = strcmp(path, "-") == 0;
     snprintf(source->name, sizeof source->name, "%s", standard ? "standard input" : text_quote(path, quoted));
     return input_file_open(path, &source->fd, &source->length, err);
@@ -168,8 +168,23 @@ static enum mcomp_status check_format(const struct destination *to, const struct
 {
     if (!format || !((format->is_snapshot && !to->region) || may_be_array(to)))
         return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %s, whose header would be stored as data: %s, or add --raw to copy the bytes as they are",
-                   to->source->name, format->description, format->load_remedy);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %s, whose %s would be stored as data: %s, or add --raw to copy the bytes as they are",
+                   to->source->name, format->description, format->has_no_header ? "characters" : "header", format->load_remedy);
+}
+
+/** Returns true if the region is an array of numbers that have several bytes each. */
+static bool holds_numbers(const struct mcomp_region *region)
+{
+    const char *type = region ? mcomp_region_info(region)->type : "";
+    return type[0] && strchr("iufc", type[1]) && region_type_bytes(type) > 1;
+}
+
+/** Returns the format of a regular file from its current offset on, or NULL. */
+static const struct file_format *find_file_format(const struct source *source, const struct mcomp_region *region)
+{
+    char head[FILE_FORMAT_HEAD_BYTES];
+    ssize_t bytes = source->is_raw || source->fd < 0 ? 0 : pread(source->fd, head, sizeof head, lseek(source->fd, 0, SEEK_CUR));
+    return bytes > 0 ? file_format_from_input(source->path, head, (size_t)bytes, holds_numbers(region)) : NULL;
 }
 
 /** A filter that checks the first piece of a pipe, and then removes itself. */
@@ -177,7 +192,7 @@ static enum mcomp_status check_first_piece(void *arg, uint8_t *bytes, size_t *le
 {
     const struct destination *to = arg;
     to->source->filter = NULL;
-    return check_format(to, file_format_from_head(bytes, *length), err);
+    return check_format(to, file_format_from_input(to->source->path, bytes, *length, holds_numbers(to->region)), err);
 }
 
 enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title)
@@ -190,7 +205,7 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     struct mcomp_region *region;
     bool is_named = at.region != NULL;
     enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
-    const struct file_format *format = source->is_raw || source->fd < 0 ? NULL : file_format_from_fd(source->fd);
+    const struct file_format *format = find_file_format(source, placed == CLI_DONE ? region : NULL);
     if (placed != CLI_DONE && is_named && format)
         cli_message(cli, "%s is %s: %s", source->name, format->description, format->load_remedy);
     if (placed != CLI_DONE)

@@ -9,6 +9,7 @@
 struct source {
     int fd;           /* owned unless it is standard input; -1 for memory */
     char name[128];   /* for messages */
+    const char *path; /* borrowed; that of a file */
     uint64_t length;  /* bytes, or TRANSFER_UNTIL_END */
     uint8_t *memory;  /* owned */
     size_t taken;     /* of memory */
@@ -22,7 +23,7 @@ struct source {
 /** The option --raw of a command whose settings have the type `settings`. */
 #define SOURCE_RAW_OPTION(settings) \
     {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(settings, raw), \
-     .help = "copy the bytes as they are, even of a .npy file, a zip\narchive or a snapshot"}
+     .help = "copy the bytes as they are, even of a .npy, .csv or\ncompressed file, or of a snapshot"}
 
 /** Each gives a source that the caller closes, on OK only. Errors: those of the system calls, RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err); /* "-": standard input */
