@@ -39,6 +39,7 @@ EMBED_FILE(health, "health.js")
 EMBED_FILE(history, "history.js")
 EMBED_FILE(overview, "overview.js")
 EMBED_FILE(rows, "rows.js")
+EMBED_FILE(restore_button, "restore_button.js")
 
 #define ENTRY(name, path, type) {path, type, web_##name##_begin, web_##name##_end}
 #define SCRIPT "text/javascript; charset=utf-8"
@@ -71,6 +72,7 @@ static const struct web_file files[] = {
     ENTRY(history, "/history.js", SCRIPT),
     ENTRY(overview, "/overview.js", SCRIPT),
     ENTRY(rows, "/rows.js", SCRIPT),
+    ENTRY(restore_button, "/restore_button.js", SCRIPT),
 };
 
 const struct web_file *web_file_find(const char *path)

@@ -160,6 +160,24 @@ class Arrays(SharedBrowserCase):
         page.run("location.hash = 'at=newest'")
         page.wait("document.getElementById('banner').hidden", "the end of the warning")
 
+    def test_a_comparison_finds_dropped_regions_and_offers_only_possible_restores(self):
+        grid = self.enterContext(Grid(segment_size="4MiB", snapd=True))
+        for name in ("old", "grown"):
+            load_array(grid, name, np.ones(8))
+        take(grid)
+        for name in ("old", "grown"):
+            grid.mcomp("region", "drop", name)
+        for name in ("new", "grown"):
+            load_array(grid, name, np.ones(9))
+        take(grid)
+        page = self.open(grid, "--write")
+        self.wait_for_snapshots(page, 2)
+        page.run("document.getElementById('compare').click()")
+        for name, text in ("old", "Bring it back"), ("new", "did not exist then"), ("grown", "another size"):
+            self.open_region(page, name)
+            self.see(page, text)
+            self.assertEqual("Bring it back" in page.run("document.getElementById('body').innerText"), name == "old")
+
     def test_a_click_near_a_thin_mark_leads_to_the_zero_row(self):
         grid, weights = self.enterContext(Grid(segment_size="4MiB")), np.ones((120000, 2), "f4")
         weights[100001] = 0

@@ -5,15 +5,13 @@ import {fillChanges, fillRegion, whileComparing} from "./changes.js";
 import {grid, fetchJson} from "./grid.js";
 import {createLockView, drawLocks} from "./locks.js";
 import {showRange} from "./map.js";
+import {createRestoreButton} from "./restore_button.js";
 import {createRowsView} from "./rows.js";
-import {confirmRestore} from "./snapshots.js";
 import {
-    READ_ONLY,
     bytes,
     clock,
     count,
     createFilter,
-    dateTime,
     el,
     fillTable,
     heading,
@@ -271,32 +269,6 @@ const backButton = (label, navigation) =>
         ),
     );
 
-/** Creates the button that restores the region to the shown moment, or to the earlier one of a comparison. Returns null
- *  in the live view.
- *  @param {string} name */
-function restoreButton(name) {
-    const moment = grid.base ?? grid.moment;
-    return moment
-        ? el(
-              "p",
-              {},
-              el(
-                  "button",
-                  {
-                      className: "do",
-                      type: "button",
-                      disabled: !grid.write,
-                      title: grid.write ? "" : READ_ONLY,
-                      onclick: () => {
-                          confirmRestore(moment, baseName(name));
-                      },
-                  },
-                  `Bring it back as it was at ${dateTime(moment.ms)}`,
-              ),
-          )
-        : null;
-}
-
 /** Returns the first region of the table that has this region, or undefined. @param {string} name */
 function findTable(name) {
     const first = findRegion(baseName(name));
@@ -347,7 +319,7 @@ function createRegionView(name, navigation) {
             heading(escapeText(name, Infinity), caption),
             place,
             ...(contents?.nodes ?? []),
-            restoreButton(name),
+            createRestoreButton(name),
         ],
         draw,
         load: contents?.load,
@@ -381,7 +353,7 @@ function createComparison(name, navigation) {
                 parts.about,
                 parts.entries,
                 parts.remark,
-                restoreButton(name),
+                createRestoreButton(name),
             ],
             load: () => whileComparing(parts, () => fillRegion(parts, name, dictionary, navigation.showByte)),
         };

@@ -93,6 +93,9 @@ export const grid = {
     quota: null,
     /** @type {Region[]} sorted by address */
     regions: [],
+    /** In a comparison, the names of the regions at the earlier moment, once they are known.
+     *  @type {string[] | null} */
+    base_names: null,
     /** When `regions` was fetched, or 0 if the shown moment's regions are unknown. */
     regions_ms: 0,
     /** Error from the last attempt to fetch the regions, or empty. */
@@ -158,6 +161,7 @@ export function setMoments(moment, base, usual) {
     if (moment !== grid.moment) {
         Object.assign(grid, {regions: [], regions_ms: 0, regions_problem: "", is_moment_missing: false});
     }
+    if (base !== grid.base) grid.base_names = null;
     grid.problems.delete("moment");
     grid.problems.delete("memory");
     Object.assign(grid, {moment, base, usual});
@@ -175,6 +179,14 @@ async function checkMoment(moment, subject) {
         : "";
 }
 
+/** Sets grid.base_names, unless they are known. A failure leaves them for the next poll. @param {Moment} base */
+async function loadBaseNames(base) {
+    if (grid.base_names) return;
+    const response = await fetchJson("regions", {at: base.file}, true).catch(() => null);
+    if (response && base === grid.base)
+        grid.base_names = response.items.regions.map((/** @type {any} */ {name}) => name);
+}
+
 /** Fetches the regions of the shown moment, and checks the moments. */
 export async function loadRegions() {
     const {moment, base} = grid;
@@ -190,6 +202,7 @@ export async function loadRegions() {
         warning = [about_base, warning].filter(Boolean).join(" ");
         const {items} = await fetchJson("regions", moment ? {at: moment.file} : {}, true);
         regions = items.regions;
+        if (base) await loadBaseNames(base);
         if (!moment) grid.quota = items.quota ?? null;
     } catch (error) {
         problem = `${moment && is_missing ? `No data for ${dateTime(moment.ms)}` : "The regions cannot be listed"}: ${errorText(error)}`;

@@ -8,10 +8,16 @@ import {goTo} from "./time.js";
 
 const SUGGESTIONS = 50;
 
+/** Returns the regions that only the earlier moment of a comparison has. */
+function listDropped() {
+    const present = new Set(grid.regions.map(({name}) => name));
+    return (grid.base_names ?? []).filter((name) => !present.has(name)).map((name) => ({name}));
+}
+
 /** Offers the first names that contain the search text. */
 export function suggestNames() {
     const matches = createFilter($("search").value),
-        names = grid.regions
+        names = [...grid.regions, ...listDropped()]
             .filter(matches)
             .slice(0, SUGGESTIONS)
             .map((region) => region.name),
@@ -45,6 +51,12 @@ function goToRegion(region, index) {
     openTab("data");
 }
 
+/** Shows the comparison of a dropped region. @param {{name: string}} region */
+function goToDropped({name}) {
+    Object.assign(shown, {region: name, index: "", field: 0});
+    openTab("data");
+}
+
 /** Goes to NAME[INDEX] or NAME+OFFSET. Returns false if the text is neither. @param {string} text */
 async function goIntoRegion(text) {
     const [, array_name, index] = /^(.+?)\[(["'].*|[^[]*)\]$/s.exec(text) ?? [],
@@ -67,6 +79,7 @@ async function goIntoRegion(text) {
 async function find(text) {
     const named = findRegion(text);
     if (named) return goToRegion(named);
+    if (grid.base_names?.includes(text)) return goToDropped({name: text});
     if (text.startsWith("@")) return goTo(text);
     if (await goIntoRegion(text)) return undefined;
     const {value, problem} = /^\d/.test(text) ? await parseBytes(text) : {value: undefined, problem: ""};
@@ -74,6 +87,8 @@ async function find(text) {
     if (/^0x/i.test(text)) throw new Error(problem);
     const similar = grid.regions.find(createFilter(text));
     if (similar) return goToRegion(similar);
+    const dropped = listDropped().find(createFilter(text));
+    if (dropped) return goToDropped(dropped);
     const missing = `There is no region with ${escapeText(text, 60)}`;
     const reason = grid.regions_ms
         ? `${missing}${grid.quota ? " that you may see" : ""}, and no such address or time.`
