@@ -45,7 +45,8 @@ bool patterns_is_restore_name(const char *region_name)
 {
     const char *name = skip_structure_prefix(region_name), *id = skip_prefix(name, "restoring-");
     id = id ? id : skip_prefix(name, "replaced-");
-    return id && strspn(id, DIGITS "abcdef") == RESTORE_ID_DIGITS && !id[RESTORE_ID_DIGITS];
+    return id && strspn(id, DIGITS "abcdef") == RESTORE_ID_DIGITS &&
+           !id[RESTORE_ID_DIGITS + strspn(id + RESTORE_ID_DIGITS, "_")];
 }
 
 const char *patterns_strip_prefix(const char *region_name)

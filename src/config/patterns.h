@@ -12,7 +12,7 @@
 const char *patterns_strip_prefix(const char *region_name);
 
 /** Returns true for the temporary names that the restore of one structure uses, such as
- *  "dict/restoring-00c0ffee00c0ffee". They may hold any user's data. */
+ *  "dict/restoring-00c0ffee00c0ffee", which may be padded with underscores. They may hold any user's data. */
 bool patterns_is_restore_name(const char *region_name);
 
 /** Returns true if a pattern matches the region. In `region_name`, a colon may also be written ".-". */

@@ -339,8 +339,13 @@ class Tables(ShowCase):
         (found,) = self.web.json("summary", **source)["fields"]
         self.check_statistics(found, rows, ids)
         self.check_picture(found, rows)
-        for row, text in found["picture"]["row_ids"].items():
-            self.assertEqual(text, str(ids[int(row)]))
+        size = found["picture"]["cell_rows"]
+        self.assertEqual(
+            found["picture"]["ranges"], [[str(ids[i]), len(ids[i : i + size])] for i in range(0, len(ids), size)]
+        )
+        for band, count, (first, _) in found["picture"]["bands"]:
+            zeros = ids[band * size :][:size][~rows[band * size :][:size].any(axis=1)]
+            self.assertEqual((count, first), (len(zeros), str(zeros[0])))
         for row in (0, len(ids) // 2, len(ids) - 1):
             index = json.dumps(ids[row].item())
             self.assertEqual(self.show(f"{name}[{index}]", *options), f"{rows[row]}\n")
@@ -368,6 +373,17 @@ class Tables(ShowCase):
                 self.check_table(name, ids, rows)
                 table.drop()
                 self.check_table(name, ids, rows, snapshot)
+
+    def test_a_large_table_has_bands_of_about_equal_size(self):
+        ids = np.array([f"{number:05}" for number in range(30000)])
+        table = self.client.table("t", 1, ids=str)
+        self.addCleanup(table.drop)
+        table[ids] = np.arange(30000).reshape(-1, 1)
+        picture = self.web.json("summary", name="dict/t", table=1)["fields"][0]["picture"]
+        starts, counts = zip(*picture["ranges"])
+        self.assertEqual(np.diff([*map(int, starts), 30000]).tolist(), list(counts))
+        self.assertLess(max(counts), 3 * picture["cell_rows"])
+        self.assertEqual(picture["shades"], sorted(picture["shades"]))
 
     def test_ranges_and_missing_ids(self):
         table = self.client.table("t", 2)
@@ -401,16 +417,28 @@ class Tables(ShowCase):
 
 class Memory(unittest.TestCase):
     def summarize(self, grid: Grid, kind: str, *options: str) -> str:
-        """Returns the summary of `a`, and checks the command's peak memory."""
+        return self.run_measured(grid, kind, "show", "a", *options)
+
+    def run_measured(self, grid: Grid, *arguments: str) -> str:
+        """Returns a command's output, and checks its peak memory."""
         # A child inherits the peak of the process that forks it, so a small one must do that.
         script = "import os, sys; print(os.wait4(os.spawnv(os.P_NOWAIT, sys.argv[1], sys.argv[1:]), 0)[2].ru_maxrss)"
-        command = [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, kind, "show", "a", *options]
+        command = [program("mcomp"), "-c", grid.config, "--timeout", PATIENCE, *arguments]
         output = subprocess.check_output([sys.executable, "-c", script, *command], text=True)
         peak_kib = int(output.split()[-1])
-        print(kind, "show", *options, f"took {peak_kib} KiB")
+        print(*arguments, f"took {peak_kib} KiB")
         if not sanitized():
             self.assertLess(peak_kib, 64 << 10)
         return output
+
+    def test_a_narrow_table_needs_little_memory(self):
+        """Its ids alone have more than 64 MiB."""
+        count = 80000
+        with Grid(nodes=2, segment_size="128MiB", snapd=True) as grid:
+            with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+                client.table("a", 1, ids=str)[[f"{number:01000}" for number in range(count)]] = 1
+            self.assertIn(f"shape       ({count}, 1)\n", self.summarize(grid, "table"))
+            self.run_measured(grid, "table", "show", "a[:]")
 
     @case.only_in_full_runs
     def test_a_table_of_1_gib_needs_little_memory(self):

@@ -9,7 +9,6 @@
 #include "cli/data/array_region.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
-#include "cli/table/id_index.h"
 #include "core/regions/format.h"
 
 /* ---- opening ---- */
@@ -119,25 +118,25 @@ enum mcomp_status array_open_in_snapshot(struct array *array, struct snapshot_re
 }
 
 enum mcomp_status array_open_table(struct array *array, struct mcomp *grid, struct snapshot_reader *reader,
-                                   const char *region, const char *index, uint32_t timeout_ms, struct err *err)
+                                   const char *region, uint32_t timeout_ms, struct err *err)
 {
     struct table_rows *rows = malloc(sizeof *rows);
-    struct id_index ids;
     *array = (struct array){.table = rows};
     if (!rows)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    if (table_rows_open(rows, grid, reader, region, timeout_ms, err) != MCOMP_OK ||
-        id_index_parse(&rows->format, index ? index : "", &ids, err) != MCOMP_OK ||
-        table_rows_list(rows, ids.is_range ? NULL : &(struct table_id){ids.first.data, ids.first.bytes}, err) !=
-            MCOMP_OK)
+    if (table_rows_open(rows, grid, reader, region, timeout_ms, err) != MCOMP_OK)
         return err->code;
     array->node_bytes = rows->format.width * sizeof(float);
-    array->info = (struct mcomp_region_info){.type = "<f4",
-                                             .dimensions = 2,
-                                             .shape = {rows->count, rows->format.width},
-                                             .bytes = rows->count * array->node_bytes};
+    array->info = (struct mcomp_region_info){.type = "<f4", .dimensions = 2, .shape = {0, rows->format.width}};
     snprintf(array->info.name, sizeof array->info.name, "%s", region);
     return load_type(array, NULL, err);
+}
+
+void array_set_table_rows(struct array *array, uint64_t rows)
+{
+    array->table->count = array->info.shape[0] = rows;
+    array->elements = rows * array->info.shape[1];
+    array->info.bytes = rows * array->node_bytes;
 }
 
 void array_close(struct array *array)
@@ -154,19 +153,6 @@ void array_close(struct array *array)
 }
 
 /* ---- reading ---- */
-
-enum mcomp_status array_parse_index(const struct array *array, const char *text, struct slice slices[INDEX_AXES_MAX],
-                                    struct err *err)
-{
-    struct id_index index;
-    if (!array->table)
-        return index_parse(text, array->info.shape, array->info.dimensions, slices, err);
-    if (id_index_parse(&array->table->format, text, &index, err) != MCOMP_OK)
-        return err->code;
-    slices[0] = id_index_find_rows(&index, array->table);
-    slices[1] = index.columns;
-    return MCOMP_OK;
-}
 
 static enum mcomp_status read_in_row(const struct array *array, uint64_t offset, uint64_t bytes, void *to,
                                      struct err *err)

@@ -47,19 +47,15 @@ MUST_CHECK enum mcomp_status array_open(struct array *array, struct mcomp *grid,
                                         struct err *err);
 MUST_CHECK enum mcomp_status array_open_in_snapshot(struct array *array, struct snapshot_reader *reader,
                                                     const char *name, struct err *err);
-/** Opens a table as table_rows_open() does, and lists its rows. If `index` is not NULL and names one id, lists only
- * that row. The caller calls array_close() in any case. Errors: also those of id_index_parse() and table_rows_list().
- */
+/** Opens a table as table_rows_open() does. It has no rows until array_set_table_rows() is called. */
 MUST_CHECK enum mcomp_status array_open_table(struct array *array, struct mcomp *grid, struct snapshot_reader *reader,
-                                              const char *region, const char *index, uint32_t timeout_ms,
-                                              struct err *err);
+                                              const char *region, uint32_t timeout_ms, struct err *err);
 void array_close(struct array *array);
 
-/** Sets a slice for each axis: with index_parse(), or for a table with id_index_parse(). Errors: INVALID_ARGUMENT. */
-MUST_CHECK enum mcomp_status array_parse_index(const struct array *array, const char *text,
-                                               struct slice slices[INDEX_AXES_MAX], struct err *err);
+/** Sets the shape of a table whose rows have been counted. */
+void array_set_table_rows(struct array *array, uint64_t rows);
 
-/** Reads `bytes` bytes at an offset in the array. In a table, they must be within one row.
+/** Reads `bytes` bytes at an offset in the array. In a table, they must be within one listed row.
  *  Errors: those of mcomp_region_read(), snapshot_reader_read() or table_rows_read(). */
 MUST_CHECK enum mcomp_status array_read(const struct array *array, uint64_t offset, uint64_t bytes, void *to,
                                         struct err *err);

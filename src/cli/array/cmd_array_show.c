@@ -137,7 +137,7 @@ static void print_summary(const struct array *array, const json_t *json)
     }
 }
 
-static enum mcomp_status show_summary(const struct cli *cli, const struct array *array, json_t **json, struct err *err)
+static enum mcomp_status show_summary(const struct cli *cli, struct array *array, json_t **json, struct err *err)
 {
     const enum mcomp_status status = array_summarize(array, SUMMARY_NO_PICTURE, json, err);
     if (status == MCOMP_OK && !cli->json)
@@ -170,8 +170,8 @@ static json_t *list_row_ids(const struct array *array, const struct selection *s
     return ids;
 }
 
-static enum mcomp_status show_elements(const struct cli *cli, const struct array *array, const char *index,
-                                       json_t **json, struct err *err)
+static enum mcomp_status show_elements(const struct cli *cli, struct array *array, const char *index, json_t **json,
+                                       struct err *err)
 {
     struct selection selection;
     enum mcomp_status status = selection_read(array, index, !cli->json, &selection, err);
@@ -244,7 +244,7 @@ static enum mcomp_status show(const struct cli *cli, struct mcomp *grid, struct 
     const char *name = request->region, *index = request->index;
     struct array array;
     enum mcomp_status status = request->is_table
-                                   ? array_open_table(&array, grid, reader, name, index, cli_timeout_ms(cli), err)
+                                   ? array_open_table(&array, grid, reader, name, cli_timeout_ms(cli), err)
                                    : open_array(cli, &array, grid, reader, name, err);
     if (status == MCOMP_NOT_FOUND)
         explain_missing(cli, grid, reader, request, err);

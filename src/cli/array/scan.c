@@ -56,6 +56,7 @@ bool scan_prepare(struct field_statistics *statistics, const struct array *array
 {
     const uint64_t rows = array->elements ? array_rows(array) : 1, columns = array_row_elements(array) * field->count;
     *statistics = (struct field_statistics){.field = field,
+                                            .rows = rows,
                                             .columns = columns,
                                             .cell_rows = divide_up(rows, has_picture ? SCAN_BANDS_MAX : 1),
                                             .cell_columns = divide_up(columns, has_picture ? SCAN_CELLS_MAX : 1),
@@ -70,6 +71,16 @@ bool scan_prepare(struct field_statistics *statistics, const struct array *array
 
 void scan_free(struct field_statistics *statistics)
 {
+    for (uint64_t i = 0; statistics->cell && i < statistics->bands * statistics->band_cells; i++) {
+        id_free(statistics->cell[i].nans.id);
+        id_free(statistics->cell[i].infinities.id);
+    }
+    for (uint64_t band = 0; statistics->band_rows && band < statistics->bands; band++) {
+        id_free(statistics->band_rows[band].id);
+        id_free(statistics->zero_rows[band].id);
+    }
+    id_free(statistics->zeros.id);
+    free(statistics->band_rows);
     free(statistics->cell);
     free(statistics->zero_rows);
 }
@@ -219,21 +230,6 @@ static void add_values(const struct array *array, const void *data, struct block
     }
 }
 
-/** What a pass over a table's rows adds them to. */
-struct table_pass {
-    const struct array *array;
-    struct field_statistics *statistics;
-    struct histogram *histogram;
-};
-
-/** Implements table_row_visitor. */
-static void add_row(void *arg, size_t row, const float *weights)
-{
-    const struct table_pass *pass = arg;
-    const uint64_t width = array_row_elements(pass->array);
-    add_values(pass->array, weights, (struct block){row * width, width}, pass->statistics);
-}
-
 /* ---- statistics that a node computes ---- */
 
 static double to_double(uint64_t bits)
@@ -367,9 +363,6 @@ enum mcomp_status scan_statistics(const struct array *array, struct field_statis
 {
     struct scanner scanner;
     bool has_numbers = false;
-    if (array->table)
-        return table_rows_visit(array->table, add_row, &(struct table_pass){.array = array, .statistics = statistics},
-                                err);
     for (size_t i = 0; i < array->fields; i++)
         has_numbers |= element_is_numeric(&array->field[i].type);
     if (!has_numbers)
@@ -412,8 +405,13 @@ static void count_values(const struct array *array, const void *data, uint64_t e
     }
 }
 
+struct table_pass {
+    const struct array *array;
+    struct histogram *histogram;
+};
+
 /** Implements table_row_visitor. */
-static void count_row(void *arg, size_t row UNUSED, const float *weights)
+static void count_row(void *arg, struct table_id id UNUSED, const float *weights)
 {
     const struct table_pass *pass = arg;
     count_values(pass->array, weights, array_row_elements(pass->array), pass->array->field, pass->histogram);
@@ -443,8 +441,8 @@ enum mcomp_status scan_histogram(const struct array *array, const struct array_f
 {
     struct scanner scanner;
     if (array->table)
-        return table_rows_visit(array->table, count_row, &(struct table_pass){.array = array, .histogram = histogram},
-                                err);
+        return table_rows_visit(array->table, true, count_row,
+                                &(struct table_pass){.array = array, .histogram = histogram}, err);
     enum mcomp_status status = scanner_open(&scanner, array, err);
     scanner.row_elements = 1; /* rows do not matter here */
     for (uint64_t first = 0; first < array->elements && status == MCOMP_OK;) {

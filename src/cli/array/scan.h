@@ -11,6 +11,7 @@
 
 struct tally {
     uint64_t count, first; /* `first` is a position or row, and valid if `count` is not 0 */
+    struct ordered_id id;  /* In a table, an owned copy of the first id. `first` is then its column. */
 };
 
 struct cell {
@@ -22,11 +23,12 @@ struct cell {
 
 struct field_statistics {
     const struct array_field *field;
-    uint64_t columns;                 /* values in a row */
+    uint64_t rows, columns;           /* size of the picture, in values */
     uint64_t cell_rows, cell_columns; /* size of a cell. Without a picture, there is one cell */
     uint64_t bands, band_cells;
     struct cell *cell;       /* owned; bands · band_cells */
     struct tally *zero_rows; /* owned; one for each band */
+    struct tally *band_rows; /* owned; the rows of each band of a table, or NULL */
     struct tally zeros;
     long double minimum, maximum; /* The extremes of the finite values, or infinite if there are none. */
     bool row_has_nonzero;         /* in the part of the current row that has been scanned */
@@ -43,7 +45,8 @@ MUST_CHECK bool scan_prepare(struct field_statistics *statistics, const struct a
                              const struct array_field *field, bool has_picture);
 void scan_free(struct field_statistics *statistics);
 
-/** Collects the statistics of all numeric fields, for which `statistics` has one item each. Errors: as array_read(). */
+/** Collects the statistics of all numeric fields, for which `statistics` has one item each. Not for tables.
+ *  Errors: as array_read(). */
 MUST_CHECK enum mcomp_status scan_statistics(const struct array *array, struct field_statistics *statistics,
                                              struct err *err);
 

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/table/id_index.h"
+
 #define ABRIDGE_ABOVE 1000u /* NumPy's default threshold, in elements */
 #define VALUES_MAX 1000000u
 #define BYTES_MAX (64u << 20)
@@ -53,13 +55,36 @@ static enum mcomp_status gather(const struct array *array, const struct slice *s
     return status;
 }
 
-enum mcomp_status selection_read(const struct array *array, const char *index, bool may_abridge,
-                                 struct selection *selection, struct err *err)
+/** Parses an index into a table, and lists as many of its rows as a selection can show. */
+static enum mcomp_status list_table_rows(struct array *array, const char *text, bool may_abridge, struct slice *slices,
+                                         struct err *err)
+{
+    struct table_rows *rows = array->table;
+    struct id_index index;
+    if (id_index_parse(&rows->format, text, &index, err) != MCOMP_OK)
+        return err->code;
+    const size_t most = may_abridge ? ABRIDGE_ABOVE : VALUES_MAX / (index.columns.count ? index.columns.count : 1);
+    const enum mcomp_status status = index.is_range
+                                         ? table_rows_list(rows, id_bound_get(&index.first), most,
+                                                           id_bound_get(&index.end), SELECTION_EDGE_ITEMS, err)
+                                         : table_rows_list_one(rows, id_bound_get(&index.first), err);
+    array_set_table_rows(array, rows->count);
+    slices[0] =
+        (struct slice){rows->start, rows->stop > rows->start ? rows->stop - rows->start : 0, 1, !index.is_range};
+    slices[1] = index.columns;
+    if (status == MCOMP_OK && slices[0].count > most && slices[1].count == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the index selects no column");
+    return status;
+}
+
+enum mcomp_status selection_read(struct array *array, const char *index, bool may_abridge, struct selection *selection,
+                                 struct err *err)
 {
     struct slice slices[INDEX_AXES_MAX] = {0};
     uint64_t shown[INDEX_AXES_MAX], selected = 1;
     *selection = (struct selection){.count = 1};
-    if (array_parse_index(array, index, slices, err) != MCOMP_OK)
+    if ((array->table ? list_table_rows(array, index, may_abridge, slices, err)
+                      : index_parse(index, array->info.shape, array->info.dimensions, slices, err)) != MCOMP_OK)
         return err->code;
     selection->rows = slices[0];
     if (slices[0].is_integer && slices[0].count == 0)

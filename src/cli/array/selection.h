@@ -19,9 +19,9 @@ struct selection {
 };
 
 /** Reads array[index]. With `may_abridge`, reads only the corners of a large selection, which NumPy would print.
- *  Errors: those of array_parse_index() and array_read(); INVALID_ARGUMENT if the selection is too large; NOT_FOUND
- *  if it names an id whose row is not stored. */
-MUST_CHECK enum mcomp_status selection_read(const struct array *array, const char *index, bool may_abridge,
+ *  Errors: those of index_parse(), id_index_parse() and array_read(); INVALID_ARGUMENT if the selection is too large;
+ * NOT_FOUND if it names an id whose row is not stored. */
+MUST_CHECK enum mcomp_status selection_read(struct array *array, const char *index, bool may_abridge,
                                             struct selection *selection, struct err *err);
 
 /** Returns the elements as nested lists of strings, with an object for each record, or NULL if out of memory. The

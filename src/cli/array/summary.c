@@ -6,24 +6,34 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/array/scan.h"
+#include "cli/array/table_scan.h"
 
 #define SHAPE_MAX (MCOMP_REGION_DIMENSIONS_MAX + ARRAY_FIELD_DIMENSIONS_MAX)
 #define MEAN_DIGITS 10
 
+/** Adds a tally to `total`, which borrows its id. */
 static void tally_merge(struct tally *total, struct tally part)
 {
-    if (part.count && (total->count == 0 || part.first < total->first))
+    const int order = part.id.id.data && total->count ? id_compare(part.id, total->id) : 0;
+    if (part.count && (total->count == 0 || order < 0 || (order == 0 && part.first < total->first))) {
         total->first = part.first;
+        total->id = part.id;
+    }
     total->count += part.count;
+}
+
+/** Returns the index of the first that a table's tally has counted: its id, and with two dimensions its column. */
+static json_t *table_index_json(const struct array *array, const struct tally *tally, uint32_t dimensions)
+{
+    return json_pack(dimensions > 1 ? "[o, I]" : "[o]", id_json(&array->table->format, tally->id.id),
+                     (json_int_t)tally->first);
 }
 
 static json_t *tally_json(const struct array *array, struct tally tally, const uint64_t *shape, uint32_t dimensions)
 {
-    json_t *first = tally.count ? array_index_json(shape, dimensions, tally.first) : json_null();
-    if (tally.count && array->table)
-        json_array_set_new(first, 0,
-                           table_rows_id_json(array->table, (size_t)json_integer_value(json_array_get(first, 0))));
+    json_t *first = !tally.count   ? json_null()
+                    : array->table ? table_index_json(array, &tally, dimensions)
+                                   : array_index_json(shape, dimensions, tally.first);
     return json_pack("{s:I, s:o}", "count", (json_int_t)tally.count, "first", first);
 }
 
@@ -111,6 +121,12 @@ static json_t *scale_json(const struct element_type *type, long double value)
                                                   : json_sprintf("%.4Lg", value);
 }
 
+/** Returns where a mark or band of the picture leads. */
+static json_t *target_json(const struct array *array, const struct tally *tally)
+{
+    return array->table ? table_index_json(array, tally, 2) : json_integer((json_int_t)tally->first);
+}
+
 static json_t *picture_json(const struct array *array, const struct field_statistics *statistics)
 {
     const uint64_t cells = statistics->bands * statistics->band_cells;
@@ -126,32 +142,30 @@ static json_t *picture_json(const struct array *array, const struct field_statis
         const struct tally *first = cell->nans.count ? &cell->nans : &cell->infinities;
         json_array_append_new(shades, json_integer(cell->finite ? llroundl(share * SUMMARY_SHADE_MAX) : -1));
         if (first->count)
-            json_array_append_new(marks, json_pack("[I, I, I, I]", (json_int_t)i, (json_int_t)cell->nans.count,
-                                                   (json_int_t)cell->infinities.count, (json_int_t)first->first));
+            json_array_append_new(marks, json_pack("[I, I, I, o]", (json_int_t)i, (json_int_t)cell->nans.count,
+                                                   (json_int_t)cell->infinities.count, target_json(array, first)));
     }
     for (uint64_t band = 0; band < statistics->bands && statistics->columns > 1; band++) {
         const struct tally *rows = &statistics->zero_rows[band];
         if (rows->count)
             json_array_append_new(
-                bands, json_pack("[I, I, I]", (json_int_t)band, (json_int_t)rows->count, (json_int_t)rows->first));
+                bands, json_pack("[I, I, o]", (json_int_t)band, (json_int_t)rows->count, target_json(array, rows)));
     }
     const struct element_type *type = &statistics->field->type;
-    return json_pack("{s:I, s:I, s:I, s:I, s:o, s:o, s:o, s:o, s:o}", "rows", (json_int_t)array_rows(array), "columns",
+    return json_pack("{s:I, s:I, s:I, s:I, s:o, s:o, s:o, s:o, s:o}", "rows", (json_int_t)statistics->rows, "columns",
                      (json_int_t)statistics->columns, "cell_rows", (json_int_t)statistics->cell_rows, "cell_columns",
                      (json_int_t)statistics->cell_columns, "shades", shades, "low", scale_json(type, low), "high",
                      scale_json(type, high), "marks", marks, "bands", bands);
 }
 
-/** Returns the "row_ids" of a table's picture. */
-static json_t *row_ids_json(const struct table_rows *table, const struct field_statistics *statistics)
+/** Returns the "ranges" of a table's picture. */
+static json_t *ranges_json(const struct table_rows *table, const struct field_statistics *statistics)
 {
-    json_t *ids = json_object();
-    for (uint64_t band = 0; band < statistics->bands; band++) {
-        table_rows_add_id(table, band * statistics->cell_rows, ids);
-        if (statistics->zero_rows[band].count)
-            table_rows_add_id(table, statistics->zero_rows[band].first, ids);
-    }
-    return ids;
+    json_t *ranges = json_array();
+    for (const struct tally *band = statistics->band_rows; band < statistics->band_rows + statistics->bands; band++)
+        json_array_append_new(ranges,
+                              json_pack("[o, I]", id_json(&table->format, band->id.id), (json_int_t)band->count));
+    return ranges;
 }
 
 /** Divides the range of the finite values into bins of equal width. With integers, each bin has as many of them. */
@@ -189,14 +203,23 @@ static enum mcomp_status add_histogram(json_t *json, const struct array *array,
     return MCOMP_OK;
 }
 
-static enum mcomp_status add_fields(json_t *list, const struct array *array, size_t pictured,
-                                    struct field_statistics *statistics, struct err *err)
+static enum mcomp_status collect_statistics(struct array *array, size_t pictured, struct field_statistics *statistics,
+                                            struct err *err)
 {
+    if (array->table)
+        return table_scan_statistics(array, pictured == 0, statistics, err);
     for (size_t i = 0; i < array->fields; i++)
         if (!scan_prepare(&statistics[i], array, &array->field[i], i == pictured))
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-    if (scan_statistics(array, statistics, err) != MCOMP_OK)
-        return err->code;
+    return scan_statistics(array, statistics, err);
+}
+
+static enum mcomp_status add_fields(json_t *json, const struct array *array, size_t pictured,
+                                    const struct field_statistics *statistics, struct err *err)
+{
+    json_t *list = json_array();
+    if (json_object_set_new(json, "fields", list) != 0)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     for (size_t i = 0; i < array->fields; i++)
         if (json_array_append_new(list, field_json(array, &statistics[i])) != 0)
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -204,18 +227,19 @@ static enum mcomp_status add_fields(json_t *list, const struct array *array, siz
         return MCOMP_OK;
     json_t *picture = picture_json(array, &statistics[pictured]);
     if (array->table)
-        json_object_set_new(picture, "row_ids", row_ids_json(array->table, statistics));
+        json_object_set_new(picture, "ranges", ranges_json(array->table, statistics));
     json_object_set_new(json_array_get(list, pictured), "picture", picture);
     return add_histogram(json_array_get(list, pictured), array, &statistics[pictured], err);
 }
 
-enum mcomp_status array_summarize(const struct array *array, size_t pictured, json_t **json, struct err *err)
+enum mcomp_status array_summarize(struct array *array, size_t pictured, json_t **json, struct err *err)
 {
     struct field_statistics *statistics = calloc(array->fields, sizeof *statistics);
+    enum mcomp_status status = statistics ? collect_statistics(array, pictured, statistics, err)
+                                          : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     *json = array_describe(array);
-    enum mcomp_status status = statistics && json_object_set_new(*json, "fields", json_array()) == 0
-                                   ? add_fields(json_object_get(*json, "fields"), array, pictured, statistics, err)
-                                   : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    if (statistics && status == MCOMP_OK)
+        status = add_fields(*json, array, pictured, statistics, err);
     for (size_t i = 0; statistics && i < array->fields; i++)
         scan_free(&statistics[i]);
     free(statistics);

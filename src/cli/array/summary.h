@@ -28,11 +28,11 @@
  *  for "low" to SUMMARY_SHADE_MAX for "high", or -1 if no value is finite. "marks" has [cell, NaNs, infinities,
  * position of the first] for each cell that has any. "bands" has [row of cells, zero rows, the first] likewise.
  *
- *  In a table, each INDEX starts with an id, as a string. The picture also has "row_ids", which maps the first row and
- *  the first zero row of each band to their ids.
+ *  In a table, each INDEX starts with an id, as a string, and "marks" and "bands" have an INDEX for the first. The
+ * picture also has "ranges", with [first id, rows] for each row of cells. Those of a large table have only about
+ * "cell_rows".
  *
  *  The caller releases *json. Errors: those of array_read(). */
-MUST_CHECK enum mcomp_status array_summarize(const struct array *array, size_t pictured, json_t **json,
-                                             struct err *err);
+MUST_CHECK enum mcomp_status array_summarize(struct array *array, size_t pictured, json_t **json, struct err *err);
 
 #endif

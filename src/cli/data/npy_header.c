@@ -236,7 +236,7 @@ enum mcomp_status npy_header_parse(const uint8_t *file, size_t length, struct np
             "this is a .npz archive: load each array with 'unzip -p FILE KEY.npy | mcomp load --npy - NAME'");
     if (length < LENGTH_AT + 4 || memcmp(file, NPY_MAGIC, NPY_MAGIC_BYTES) != 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
-                       "this is not a .npy file: write it with numpy.save(), or omit --npy to load its bytes");
+                       "this is not a .npy file: write it with numpy.save(), or unpack it if it is compressed");
     const unsigned version = file[NPY_MAGIC_BYTES];
     if (version < 1 || version > 3)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
@@ -252,8 +252,10 @@ enum mcomp_status npy_header_parse(const uint8_t *file, size_t length, struct np
     if (!parse_dictionary(&in, version < 3, array))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s",
                        in.problem ? in.problem : "the .npy header is malformed: save or copy the file again");
-    uint64_t bytes;
-    enum mcomp_status status = region_array_bytes(array->type, array->shape, array->dimensions, &bytes, err);
+    uint64_t bytes = 0;
+    const bool has_no_rows = array->dimensions > 0 && array->shape[0] == 0;
+    enum mcomp_status status =
+        has_no_rows ? MCOMP_OK : region_array_bytes(array->type, array->shape, array->dimensions, &bytes, err);
     if (status != MCOMP_OK || bytes == length - *data_at)
         return status;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "the array has %" PRIu64 " bytes, but %zu follow the header: %s", bytes,

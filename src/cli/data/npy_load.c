@@ -45,7 +45,9 @@ static enum cli_exit load_mapped(const struct cli *cli, struct mcomp *grid, stru
     static struct npy_array array;
     struct err err;
     size_t data_at;
-    if (npy_header_parse(file, source.length, &array, &data_at, &err) != MCOMP_OK)
+    uint64_t bytes;
+    if (npy_header_parse(file, source.length, &array, &data_at, &err) != MCOMP_OK ||
+        region_array_bytes(array.type, array.shape, array.dimensions, &bytes, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_FAILED, "%s: %s", source.name, err.text);
     if (lseek(source.fd, (off_t)data_at, SEEK_SET) < 0)
         return cli_quit(cli, CLI_FAILED, "cannot read %s: %s", source.name, strerror(errno));

@@ -12,13 +12,15 @@
 #include "core/structures/event_log.h"
 #include "core/structures/log_capacity.h"
 #include "core/structures/shrink_record.h"
+#include "core/structures/table.h"
 #include "client/structures/wait.h"
 
 /* Block headers per request. The node blocks writers to their stripes during the request. */
 #define BLOCKS_PER_REQUEST 256u
 #define BATCH_REGIONS_MAX DICT_COUNTED_PARTS_MAX
 #define BATCH_BYTES_MAX (UINT64_C(64) << 20) /* Limits what the node must count within one timeout. */
-#define HEADER_BYTES SHRINK_RECORD_END
+#define HEADER_BYTES TABLE_FORMAT_END
+_Static_assert(SHRINK_RECORD_END <= HEADER_BYTES, "the header includes the shrink record");
 
 struct item {
     struct mcomp_region_info region;
@@ -92,6 +94,8 @@ static void parse_header(struct item *item, bool scans_jobs)
                                   : STRUCTURE_DICTIONARY;
     info->parts = dict->parts ? dict->parts : 1;
     info->is_table = dict->segments > 0;
+    if (info->is_table && table_format_parse(dict, item->header, &(struct table_format){0}, &err) != MCOMP_OK)
+        record_damage(info, item->region.address + TABLE_FORMAT_AT);
     info->is_part = dict->parts > 1 || hash_range_is_set(dict->range);
     info->is_small_log = dict->is_log && dict->used == dict->blocks &&
                          log_is_below_capacity(dict, le64_get(item->header + LOG_CAPACITY_AT));

@@ -64,8 +64,10 @@ static enum cli_exit add_table(const struct cli *cli, struct mcomp *grid, const 
                                     : !add_line(lines, name, &table->format, &state)))
         status = table_report_no_memory(&error);
     mcomp_table_close(table);
-    if (status == MCOMP_OK || status == MCOMP_FAILED_PRECONDITION || status == MCOMP_NOT_FOUND ||
-        status == MCOMP_PERMISSION_DENIED || status == MCOMP_INVALID_ARGUMENT)
+    if (status == MCOMP_DATA_LOSS)
+        cli_message(cli, "warning: %s is left out: %s", OUTPUT_ESCAPED(name), error.text);
+    if (status == MCOMP_OK || status == MCOMP_DATA_LOSS || status == MCOMP_FAILED_PRECONDITION ||
+        status == MCOMP_NOT_FOUND || status == MCOMP_PERMISSION_DENIED || status == MCOMP_INVALID_ARGUMENT)
         return CLI_DONE;
     return cli_fail(cli, &error, false);
 }

@@ -7,18 +7,23 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/crc32.h"
 #include "base/file_permissions.h"
 #include "base/le.h"
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
 #include "cli/data/npy_header.h"
 #include "cli/output/output.h"
-#include "client/table/table.h"
+#include "cli/table/staging.h"
 #include "core/regions/format.h"
 
 #define BATCH_BYTES (8u << 20)
 #define HEADER_BYTES 128u /* Of each file that is saved, whatever its shape. */
 #define CHARACTER_BYTES 4u
+
+/* The nodes list ids by their hashes. Loaded in that order, they would fill some parts of a table long before the
+ * others, and it would need more space. So a table is saved in several passes, each with an even share of all parts. */
+#define SAVE_PASSES 8u
 
 enum { IDS, ROWS };
 
@@ -53,7 +58,9 @@ static enum cli_exit report(const struct cli *cli, const char *name, const char 
 
 struct save {
     struct mcomp_table *table;
-    struct table_listing listing;
+    uint32_t timeout_ms, pass;
+    float *weights; /* This and the next hold a batch. */
+    uint8_t *found;
     struct output_file files[2];
     FILE *streams[2];
     uint32_t characters; /* Of the longest text id. */
@@ -83,7 +90,8 @@ static void write_row(struct save *save, struct table_id id, const float *row)
     uint8_t halves[2 * TABLE_WIDTH_MAX];
     if (format->id_type == TABLE_TEXT) {
         memset(characters, 0, save->characters * sizeof *characters);
-        decode_text(id, characters);
+        if (decode_text(id, characters) > save->characters)
+            return; /* The row was added after the ids were measured, so it need not be saved. */
         fwrite(characters, CHARACTER_BYTES, save->characters, save->streams[IDS]);
     } else {
         fwrite(id.data, 1, id.bytes, save->streams[IDS]);
@@ -97,23 +105,37 @@ static void write_row(struct save *save, struct table_id id, const float *row)
     save->rows++;
 }
 
-static enum mcomp_status write_rows(struct save *save, uint32_t timeout_ms, struct mcomp_error *error)
+/** Implements table_id_visitor. */
+static enum mcomp_status measure_ids(void *arg, struct table_id *ids, size_t count, struct mcomp_error *error UNUSED)
 {
-    const struct table_format *format = &save->table->format;
-    size_t batch = batch_rows(format);
-    float *rows = malloc(batch * format->width * sizeof *rows);
-    uint8_t *found = malloc(batch);
-    enum mcomp_status status = rows && found ? MCOMP_OK : table_report_no_memory(error);
-    for (size_t first = 0; rows && found && first < save->listing.count && status == MCOMP_OK; first += batch) {
-        size_t count = save->listing.count - first < batch ? save->listing.count - first : batch;
-        status = table_gather(save->table, save->listing.ids + first, count, rows, found, timeout_ms, error);
-        for (size_t i = 0; i < count && status == MCOMP_OK; i++)
-            if (found[i])
-                write_row(save, save->listing.ids[first + i], rows + i * format->width);
+    struct save *save = arg;
+    uint32_t characters[TABLE_TEXT_BYTES_MAX];
+    for (size_t i = 0; i < count; i++) {
+        uint32_t length = decode_text(ids[i], characters);
+        save->characters = length > save->characters ? length : save->characters;
     }
-    free(rows);
-    free(found);
-    return status;
+    return MCOMP_OK;
+}
+
+/** Implements table_id_visitor: writes the rows that belong to the current pass. */
+static enum mcomp_status write_rows(void *arg, struct table_id *ids, size_t listed, struct mcomp_error *error)
+{
+    struct save *save = arg;
+    const struct table_format *format = &save->table->format;
+    size_t batch = batch_rows(format), total = 0;
+    for (size_t i = 0; i < listed; i++)
+        if (crc32_compute(ids[i].data, ids[i].bytes) % SAVE_PASSES == save->pass)
+            ids[total++] = ids[i];
+    for (size_t first = 0; first < total; first += batch) {
+        size_t count = total - first < batch ? total - first : batch;
+        if (table_gather(save->table, ids + first, count, save->weights, save->found, save->timeout_ms, error) !=
+            MCOMP_OK)
+            return error->status;
+        for (size_t i = 0; i < count; i++)
+            if (save->found[i])
+                write_row(save, ids[first + i], save->weights + i * format->width);
+    }
+    return MCOMP_OK;
 }
 
 /** Writes a file's header, and leaves the position after it. */
@@ -155,18 +177,6 @@ static enum mcomp_status open_output(struct save *save, unsigned which, const ch
     return status;
 }
 
-/** The nodes list ids by their hashes. Loaded in that order, they would fill some blocks of a table long before the
- *  others, and it would need more space. */
-static void shuffle_ids(struct table_listing *listing)
-{
-    unsigned short state[3] = {0};
-    for (size_t left = listing->count; left > 1; left--) {
-        struct table_id *chosen = &listing->ids[(size_t)(erand48(state) * (double)left)], last = listing->ids[left - 1];
-        listing->ids[left - 1] = *chosen;
-        *chosen = last;
-    }
-}
-
 static bool is_same_file(const char *first, const char *second)
 {
     struct stat one, other;
@@ -176,22 +186,24 @@ static bool is_same_file(const char *first, const char *second)
 
 static enum cli_exit save_table(const struct cli *cli, const struct settings *settings, struct save *save)
 {
-    uint32_t characters[TABLE_TEXT_BYTES_MAX];
+    const struct table_format *format = &save->table->format;
     struct mcomp_error error;
     struct err err;
-    if (table_list_ids(save->table, &save->listing, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
-    shuffle_ids(&save->listing);
+    save->timeout_ms = cli_timeout_ms(cli);
+    save->weights = calloc(batch_rows(format), format->width * sizeof(float));
+    save->found = malloc(batch_rows(format));
     save->characters = 1;
-    for (size_t i = 0; i < save->listing.count && save->table->format.id_type == TABLE_TEXT; i++) {
-        uint32_t count = decode_text(save->listing.ids[i], characters);
-        save->characters = count > save->characters ? count : save->characters;
-    }
+    if (!save->weights || !save->found)
+        return cli_quit(cli, CLI_FAILED, "out of memory");
+    if (format->id_type == TABLE_TEXT &&
+        table_scan_ids(save->table, measure_ids, save, save->timeout_ms, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
     if (open_output(save, IDS, settings->files[IDS], &err) != MCOMP_OK ||
         open_output(save, ROWS, settings->files[ROWS], &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    if (write_rows(save, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
+    for (; save->pass < SAVE_PASSES; save->pass++)
+        if (table_scan_ids(save->table, write_rows, save, save->timeout_ms, &error) != MCOMP_OK)
+            return cli_fail(cli, &error, false);
     for (unsigned which = IDS; which <= ROWS; which++)
         if (write_header(save, which, &err) != MCOMP_OK || output_file_sync(&save->files[which], &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
@@ -225,7 +237,8 @@ static enum cli_exit run_save(const struct cli *cli, struct mcomp *grid, const v
             output_file_discard(&save->files[which]);
         }
     }
-    table_listing_free(&save->listing);
+    free(save->weights);
+    free(save->found);
     mcomp_table_close(save->table);
     free(save);
     return code;
@@ -257,7 +270,8 @@ struct load {
     struct mapped_array inputs[2];
     struct table_format format; /* What the files suggest, and then the table's. */
     struct mcomp_table *table;
-    struct table_id *ids; /* This and the next two hold a batch. */
+    struct table_staging staging; /* Is open if the table is new. */
+    struct table_id *ids;         /* This and the next two hold a batch. */
     uint8_t *id_bytes;
     float *rows;
 };
@@ -272,7 +286,8 @@ static enum mcomp_status map_array(const char *path, struct mapped_array *input,
     void *file = mmap(NULL, input->length, PROT_READ, MAP_PRIVATE, fd, 0);
     input_file_close(fd);
     if (file == MAP_FAILED)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is not a regular .npy file", path);
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %s", path,
+                       input->length ? "not a regular .npy file" : "empty: write it with numpy.save()");
     input->file = file;
     struct err cause;
     if (npy_header_parse(file, input->length, &input->array, &data_at, &cause) != MCOMP_OK)
@@ -372,8 +387,8 @@ static enum mcomp_status convert_batch(struct load *load, uint64_t first, size_t
     return MCOMP_OK;
 }
 
-/** Converts all rows, and writes them if there is a table. */
-static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, struct mcomp_table *table)
+/** Converts all rows, and writes them unless `only_checks` is set. */
+static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, bool only_checks)
 {
     uint64_t total = load->inputs[IDS].array.shape[0], batch = batch_rows(&load->format);
     struct mcomp_error error;
@@ -382,13 +397,30 @@ static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, st
         size_t count = total - first < batch ? total - first : batch;
         if (convert_batch(load, first, count, &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
-        if (table &&
-            table_write(table, TABLE_ASSIGN, load->ids, count, load->rows, cli_timeout_ms(cli), &error) != MCOMP_OK) {
+        if (load->staging.is_open &&
+            table_staging_write(&load->staging, TABLE_ASSIGN, load->ids, count, load->rows, &error) != MCOMP_OK) {
+            cli_message(cli, "the table was not created");
+            return cli_fail(cli, &error, false);
+        }
+        if (!only_checks && load->table &&
+            table_write(load->table, TABLE_ASSIGN, load->ids, count, load->rows, cli_timeout_ms(cli), &error) !=
+                MCOMP_OK) {
             cli_message(cli, "the first %" PRIu64 " rows were loaded, and perhaps some others", first);
             return cli_fail(cli, &error, false);
         }
     }
     return CLI_DONE;
+}
+
+/** Creates a missing table under a temporary name, or directly if the user may not rename regions. */
+static enum mcomp_status create_table(struct load *load, struct mcomp *grid, const char *name, uint32_t timeout_ms,
+                                      struct mcomp_error *error)
+{
+    enum mcomp_status status = table_staging_open(&load->staging, grid, name, &load->format, timeout_ms, error);
+    if (status != MCOMP_PERMISSION_DENIED)
+        return status;
+    table_staging_close(&load->staging);
+    return table_open(grid, name, &load->format, &load->table, timeout_ms, error);
 }
 
 static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const char *name, struct load *load)
@@ -409,12 +441,15 @@ static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const
     load->rows = calloc(batch, format->width * sizeof(float));
     if (!load->ids || !load->id_bytes || !load->rows)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    enum cli_exit code = pass_over_rows(cli, load, NULL);
-    if (code == CLI_DONE && !load->table &&
-        table_open(grid, name, format, &load->table, cli_timeout_ms(cli), &error) != MCOMP_OK)
+    enum cli_exit code = pass_over_rows(cli, load, true);
+    if (code == CLI_DONE && !load->table && create_table(load, grid, name, cli_timeout_ms(cli), &error) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code == CLI_DONE)
-        code = pass_over_rows(cli, load, load->table);
+        code = pass_over_rows(cli, load, false);
+    if (code == CLI_DONE && load->staging.is_open && table_staging_commit(&load->staging, false, &error) != MCOMP_OK)
+        code = error.status == MCOMP_ALREADY_EXISTS
+                   ? cli_quit(cli, CLI_FAILED, "a program has just created the table, so nothing was loaded: try again")
+                   : cli_fail(cli, &error, false);
     return code == CLI_DONE ? report(cli, name, "loaded", load->inputs[IDS].array.shape[0]) : code;
 }
 
@@ -433,6 +468,7 @@ static enum cli_exit run_load(const struct cli *cli, struct mcomp *grid, const v
         if (load->inputs[which].file)
             munmap(load->inputs[which].file, load->inputs[which].length);
     mcomp_table_close(load->table);
+    table_staging_close(&load->staging);
     free(load->ids);
     free(load->id_bytes);
     free(load->rows);

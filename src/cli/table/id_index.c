@@ -86,14 +86,3 @@ enum mcomp_status id_index_parse(const struct table_format *format, const char *
     index->columns = slices[0];
     return MCOMP_OK;
 }
-
-struct slice id_index_find_rows(const struct id_index *index, const struct table_rows *rows)
-{
-    const struct table_id first = {index->first.data, index->first.bytes}, end = {index->end.data, index->end.bytes};
-    bool is_stored = false;
-    const size_t start = first.bytes ? table_rows_find(rows, first, &is_stored) : 0;
-    if (!index->is_range)
-        return (struct slice){start, is_stored, 1, true};
-    const size_t stop = end.bytes ? table_rows_find(rows, end, &is_stored) : rows->count;
-    return (struct slice){start, stop > start ? stop - start : 0, 1, false};
-}

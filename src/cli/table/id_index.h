@@ -22,7 +22,9 @@ struct id_index {
 MUST_CHECK enum mcomp_status id_index_parse(const struct table_format *format, const char *text, struct id_index *index,
                                             struct err *err);
 
-/** Returns the listed rows that the index selects. If there are none, the slice starts at the next greater id. */
-struct slice id_index_find_rows(const struct id_index *index, const struct table_rows *rows);
+static inline struct table_id id_bound_get(const struct id_bound *bound)
+{
+    return (struct table_id){bound->data, bound->bytes};
+}
 
 #endif

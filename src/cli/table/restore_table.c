@@ -7,7 +7,7 @@
 #include "cli/output/output.h"
 #include "cli/snapshot/serve/structures.h"
 #include "cli/snapshot/snapshot.h"
-#include "client/table/table.h"
+#include "cli/table/staging.h"
 #include "core/structures/dict_layout.h"
 
 /* The parts take turns in so many steps, since a growing table should get rows from all hash ranges evenly. */
@@ -18,7 +18,7 @@
 struct segment {
     struct table_id id; /* Must be first. */
     uint32_t number;
-    const uint8_t *value; /* NULL while only the ids are collected. */
+    const uint8_t *value;
 };
 
 struct table_restore {
@@ -27,8 +27,8 @@ struct table_restore {
     const char *name;
     struct table_format format;
     uint32_t row_segments;
-    struct mcomp_table *table;
-    bool needs_values;
+    struct table_staging staging;
+    uint64_t rows;
     struct arena arena; /* Holds the ids and values of `segments`. */
     struct segment *segments;
     size_t count, capacity;
@@ -53,15 +53,14 @@ static void collect_segment(void *arg, uint64_t hash UNUSED, const struct dict_e
         restore->segments = grown ? grown : restore->segments;
         restore->capacity = grown ? 2 * restore->capacity + 1 : restore->capacity;
     }
-    size_t value_bytes = restore->needs_values ? entry->value.bytes : 0;
+    size_t value_bytes = entry->value.bytes;
     uint8_t *copy = restore->count < restore->capacity ? arena_alloc(&restore->arena, id.bytes + value_bytes) : NULL;
     if (!copy) {
         restore->problem = "out of memory";
         return;
     }
     memcpy(mempcpy(copy, id.data, id.bytes), entry->value.data, value_bytes);
-    restore->segments[restore->count++] =
-        (struct segment){{copy, id.bytes}, number, value_bytes ? copy + id.bytes : NULL};
+    restore->segments[restore->count++] = (struct segment){{copy, id.bytes}, number, copy + id.bytes};
 }
 
 /** Adds the entries in one of `slices` shares of a part's blocks. */
@@ -101,13 +100,18 @@ static enum cli_exit sort_segments(struct table_restore *restore)
     return is_whole ? CLI_DONE : cli_quit(restore->cli, CLI_FAILED, "%s", damaged);
 }
 
-static enum cli_exit report_partial(const struct table_restore *restore, const struct mcomp_error *error)
+static enum cli_exit report_failure(const struct table_restore *restore, const struct mcomp_error *error)
 {
-    cli_message(restore->cli, "the table is only partly restored: repeat the restore");
+    if (error->status == MCOMP_RESOURCE_EXHAUSTED)
+        cli_message(restore->cli,
+                    "nothing was changed. The grid needs space for the restored table next to the present "
+                    "one, unless you first drop that with 'mcomp table drop'");
+    else
+        cli_message(restore->cli, "nothing was changed");
     return cli_fail(restore->cli, error, false);
 }
 
-/** Writes the rows of the sorted segments to the table. */
+/** Writes the rows of the sorted segments to the temporary table. */
 static enum cli_exit store_rows(struct table_restore *restore)
 {
     const struct table_format *format = &restore->format;
@@ -126,13 +130,14 @@ static enum cli_exit store_rows(struct table_restore *restore)
             continue;
         ids[count++] = segment->id;
         if (count == batch || i + 1 == restore->count) {
-            status = table_write(restore->table, TABLE_LOAD, ids, count, rows, cli_timeout_ms(restore->cli), &error);
+            status = table_staging_write(&restore->staging, TABLE_LOAD, ids, count, rows, &error);
+            restore->rows += count;
             count = 0;
         }
     }
     free(ids);
     free(rows);
-    return status == MCOMP_OK ? CLI_DONE : report_partial(restore, &error);
+    return status == MCOMP_OK ? CLI_DONE : report_failure(restore, &error);
 }
 
 static enum cli_exit store_all_rows(struct table_restore *restore, const struct old_table_part *parts, uint32_t count)
@@ -140,7 +145,6 @@ static enum cli_exit store_all_rows(struct table_restore *restore, const struct 
     /* The segments of a row may be in any blocks of its part. */
     uint32_t slices = restore->row_segments > 1 ? 1 : SLICES;
     enum cli_exit code = CLI_DONE;
-    restore->needs_values = true;
     for (uint32_t i = 0; i < slices * count && code == CLI_DONE; i++) {
         arena_reset(&restore->arena);
         restore->count = 0;
@@ -151,87 +155,73 @@ static enum cli_exit store_all_rows(struct table_restore *restore, const struct 
     return code;
 }
 
-/** Opens the live table if there is one, and lists its ids that are not among the sorted segments. */
-static enum cli_exit find_newer_rows(struct table_restore *restore, struct table_listing *newer)
+/** Refuses to replace anything but a table with the same options, or a damaged one. */
+static enum cli_exit check_live_table(const struct table_restore *restore)
 {
     const struct cli *cli = restore->cli;
+    struct mcomp_table *table = NULL;
     struct mcomp_error error;
     enum mcomp_status status =
-        mcomp_table_open(restore->request->grid, restore->name, &restore->table, cli_timeout_ms(cli), &error);
-    if (status == MCOMP_NOT_FOUND)
-        return CLI_DONE;
-    if (status == MCOMP_FAILED_PRECONDITION ||
-        (status == MCOMP_OK && !table_formats_match(&restore->format, &restore->table->format)))
+        mcomp_table_open(restore->request->grid, restore->name, &table, cli_timeout_ms(cli), &error);
+    const bool differs = status == MCOMP_OK && !table_formats_match(&restore->format, &table->format);
+    mcomp_table_close(table);
+    if (differs)
         return cli_quit(cli, CLI_FAILED,
-                        "%s is not the kind of table that the snapshot has: drop it, and repeat the restore",
+                        "table %s has other options than in the snapshot: drop it, and repeat the restore",
                         restore->name);
-    if (status != MCOMP_OK || table_list_ids(restore->table, newer, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
-    size_t live = newer->count;
-    newer->count = 0;
-    for (size_t i = 0; i < live; i++)
-        if (restore->count == 0 ||
-            !bsearch(&newer->ids[i], restore->segments, restore->count, sizeof *restore->segments, table_compare_ids))
-            newer->ids[newer->count++] = newer->ids[i];
-    return CLI_DONE;
+    if (status == MCOMP_FAILED_PRECONDITION)
+        return cli_quit(cli, CLI_FAILED,
+                        "%s was overwritten, or is no table now; nothing was changed: drop it, and repeat the restore",
+                        restore->name);
+    return status == MCOMP_OK || status == MCOMP_NOT_FOUND || status == MCOMP_DATA_LOSS ? CLI_DONE
+                                                                                        : cli_fail(cli, &error, false);
 }
 
-static enum cli_exit replace_rows(struct table_restore *restore, const struct old_table_part *parts, uint32_t count,
-                                  const struct table_listing *newer)
+static enum cli_exit replace_table(struct table_restore *restore, const struct old_table_part *parts, uint32_t count)
 {
     const struct cli *cli = restore->cli;
     const struct restore_part *request = restore->request;
     uint64_t cut_utc_ns = snapshot_reader_header(request->reader)->cut_utc_ns;
-    size_t rows = restore->count / restore->row_segments;
     char when[SNAPSHOT_TIME_BYTES];
     struct mcomp_error error;
     snapshot_format_time(cut_utc_ns, when);
     if (!request->yes) {
-        fprintf(stderr,
-                "This stores %zu rows of table %s as they were at %s, and removes %zu newer ones.\n"
-                "Are you sure? [y/N] ",
-                rows, restore->name, when, newer->count);
+        fprintf(stderr, "This replaces all rows of table %s with those of %s.\nAre you sure? [y/N] ", restore->name,
+                when);
         if (!cli_is_agreed())
             return cli_quit(cli, CLI_FAILED, "nothing was changed");
     }
-    if (!restore->table && table_open(request->grid, restore->name, &restore->format, &restore->table,
-                                      cli_timeout_ms(cli), &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
-    if (table_write(restore->table, TABLE_REMOVE, newer->ids, newer->count, NULL, cli_timeout_ms(cli), &error) !=
-        MCOMP_OK)
-        return report_partial(restore, &error);
+    if (table_staging_open(&restore->staging, request->grid, restore->name, &restore->format, cli_timeout_ms(cli),
+                           &error) != MCOMP_OK)
+        return report_failure(restore, &error);
     enum cli_exit code = store_all_rows(restore, parts, count);
-    if (code == CLI_DONE && cli->json)
+    code = code == CLI_DONE ? check_live_table(restore) : code; /* The name may have a new owner by now. */
+    if (code != CLI_DONE)
+        return code;
+    if (table_staging_commit(&restore->staging, true, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    if (cli->json)
         return cli_json_done(
-            cli,
-            output_json(json_pack("{s:o, s:o, s:o, s:o, s:o}", "file", output_json_text(request->name), "cut_utc_ns",
-                                  output_json_number(cut_utc_ns), "table", output_json_text(restore->name), "rows",
-                                  output_json_number(rows), "removed", output_json_number(newer->count))));
-    if (code == CLI_DONE)
-        printf("table %s is as of %s: %zu rows; %zu newer ones were removed\n", OUTPUT_ESCAPED(restore->name), when,
-               rows, newer->count);
-    return code;
+            cli, output_json(json_pack("{s:o, s:o, s:o, s:o}", "file", output_json_text(request->name), "cut_utc_ns",
+                                       output_json_number(cut_utc_ns), "table", output_json_text(restore->name), "rows",
+                                       output_json_number(restore->rows))));
+    printf("table %s is as of %s: %" PRIu64 " rows\n", OUTPUT_ESCAPED(restore->name), when, restore->rows);
+    return CLI_DONE;
 }
 
 enum cli_exit restore_table(const struct cli *cli, const struct restore_part *request, const char *name,
                             const struct old_table_part *parts, uint32_t count)
 {
     struct table_restore restore = {.cli = cli, .request = request, .name = name, .row_segments = parts->dict.segments};
-    struct table_listing newer = {0};
     uint8_t header[TABLE_FORMAT_END];
     struct err err;
     if (snapshot_view_read(request->reader, parts->address, sizeof header, header, &err) != MCOMP_OK ||
         table_format_parse(&parts->dict, header, &restore.format, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     arena_init(&restore.arena);
-    enum cli_exit code = CLI_DONE;
-    for (uint32_t i = 0; i < count && code == CLI_DONE; i++)
-        code = collect(&restore, &parts[i], 0, 1);
-    code = code == CLI_DONE ? sort_segments(&restore) : code;
-    code = code == CLI_DONE ? find_newer_rows(&restore, &newer) : code;
-    code = code == CLI_DONE ? replace_rows(&restore, parts, count, &newer) : code;
-    table_listing_free(&newer);
-    mcomp_table_close(restore.table);
+    enum cli_exit code = check_live_table(&restore);
+    code = code == CLI_DONE ? replace_table(&restore, parts, count) : code;
+    table_staging_close(&restore.staging);
     arena_close(&restore.arena);
     free(restore.segments);
     return code;

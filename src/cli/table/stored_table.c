@@ -110,7 +110,8 @@ struct walk {
     const struct stored_table *table;
     const struct stored_table_part *part;
     float *weights; /* NULL if the visitor needs none */
-    stored_row_visitor *visit;
+    struct hash_range range;
+    table_row_visitor *visit;
     void *arg;
     enum mcomp_status status;
     struct err *err;
@@ -122,7 +123,8 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
     const struct table_format *format = &walk->table->format;
     const bool is_wide = walk->part->dict.segments > 1;
     const struct table_id id = {entry->key, (uint32_t)entry->key_bytes - is_wide};
-    if (walk->status != MCOMP_OK || (is_wide && id.data[id.bytes] != 0))
+    if (walk->status != MCOMP_OK || (is_wide && id.data[id.bytes] != 0) ||
+        !hash_range_contains(walk->range, crc32_compute(id.data, id.bytes)))
         return;
     if (!table_id_is_valid(format, id) || (walk->weights && !decode_segment(format, &entry->value, 0, walk->weights)))
         walk->status = report_damage(walk->err);
@@ -132,15 +134,21 @@ static void visit_entry(void *arg, uint64_t hash UNUSED, const struct dict_entry
         walk->visit(walk->arg, id, walk->weights);
 }
 
-enum mcomp_status stored_table_visit(const struct stored_table *table, bool needs_weights, stored_row_visitor *visit,
-                                     void *arg, struct err *err)
+enum mcomp_status stored_table_visit(const struct stored_table *table, struct hash_range range, bool needs_weights,
+                                     table_row_visitor *visit, void *arg, struct err *err)
 {
     uint64_t block[DICT_BLOCK_BYTES / sizeof(uint64_t)];
     float weights[TABLE_WIDTH_MAX];
-    struct walk walk = {
-        .table = table, .weights = needs_weights ? weights : NULL, .visit = visit, .arg = arg, .err = err};
+    struct walk walk = {.table = table,
+                        .weights = needs_weights ? weights : NULL,
+                        .range = range,
+                        .visit = visit,
+                        .arg = arg,
+                        .err = err};
     for (walk.part = table->parts; walk.part < table->parts + table->part_count; walk.part++) {
         const struct dict *dict = &walk.part->dict;
+        if (hash_range_is_set(dict->range) && (dict->range.last < range.first || dict->range.first > range.last))
+            continue;
         for (uint32_t i = 0; i < dict->used && walk.status == MCOMP_OK; i++) {
             if (snapshot_reader_read(table->reader, walk.part->address + dict_block_offset(dict, i), sizeof block,
                                      block, err) != MCOMP_OK)

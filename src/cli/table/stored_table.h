@@ -26,10 +26,12 @@ MUST_CHECK enum mcomp_status stored_table_get(const struct stored_table *table, 
                                               struct err *err);
 
 /** Receives a row, which is valid until it returns. */
-typedef void stored_row_visitor(void *arg, struct table_id id, const float *weights);
+typedef void table_row_visitor(void *arg, struct table_id id, const float *weights);
 
-/** Visits all rows, in the order of the file. Unless `needs_weights` is set, the visitor gets NULL for them. */
-MUST_CHECK enum mcomp_status stored_table_visit(const struct stored_table *table, bool needs_weights,
-                                                stored_row_visitor *visit, void *arg, struct err *err);
+/** Visits the rows whose ids have their CRC-32 in `range`, in the order of the file. Unless `needs_weights` is set, the
+ *  visitor gets NULL for them. */
+MUST_CHECK enum mcomp_status stored_table_visit(const struct stored_table *table, struct hash_range range,
+                                                bool needs_weights, table_row_visitor *visit, void *arg,
+                                                struct err *err);
 
 #endif

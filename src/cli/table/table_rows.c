@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/table/table_rows.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/name.h"
@@ -73,84 +72,23 @@ void table_rows_close(struct table_rows *rows)
 {
     mcomp_table_close(rows->live);
     free(rows->stored);
-    free(rows->list);
-    free(rows->texts);
+    id_heap_free(&rows->head);
+    id_heap_free(&rows->tail);
 }
 
 /* ---- ids ---- */
 
 static struct table_id get_id(const struct table_rows *rows, size_t row)
 {
-    const uint8_t *at = rows->texts ? (const uint8_t *)rows->texts[row] : rows->list + row * TABLE_INTEGER_BYTES;
-    return table_next_id(&rows->format, &at);
-}
-
-static int compare_unsigned(const void *a, const void *b)
-{
-    return (le64_get(a) > le64_get(b)) - (le64_get(a) < le64_get(b));
-}
-
-static int compare_signed(const void *a, const void *b)
-{
-    return ((int64_t)le64_get(a) > (int64_t)le64_get(b)) - ((int64_t)le64_get(a) < (int64_t)le64_get(b));
-}
-
-static int compare_texts(const void *a, const void *b)
-{
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
-static int compare_ids(const struct table_format *format, struct table_id a, struct table_id b)
-{
-    if (format->id_type != TABLE_TEXT)
-        return format->id_type == TABLE_INT64 ? compare_signed(a.data, b.data) : compare_unsigned(a.data, b.data);
-    const int order = memcmp(a.data, b.data, a.bytes < b.bytes ? a.bytes : b.bytes);
-    return order ? order : (int)a.bytes - (int)b.bytes;
-}
-
-int table_rows_compare(const struct table_rows *a, size_t a_row, const struct table_rows *b, size_t b_row)
-{
-    return compare_ids(&a->format, get_id(a, a_row), get_id(b, b_row));
-}
-
-static enum mcomp_status sort_ids(struct table_rows *rows, struct err *err)
-{
-    const uint8_t *at = rows->list;
-    if (rows->count == 0)
-        return MCOMP_OK;
-    if (rows->format.id_type != TABLE_TEXT) {
-        qsort(rows->list, rows->count, TABLE_INTEGER_BYTES,
-              rows->format.id_type == TABLE_INT64 ? compare_signed : compare_unsigned);
-        return MCOMP_OK;
-    }
-    if (!(rows->texts = calloc(rows->count, sizeof *rows->texts)))
-        return report_no_memory(err);
-    for (size_t i = 0; i < rows->count; i++)
-        rows->texts[i] = (const char *)table_next_id(&rows->format, &at).data;
-    qsort(rows->texts, rows->count, sizeof *rows->texts, compare_texts);
-    return MCOMP_OK;
-}
-
-size_t table_rows_find(const struct table_rows *rows, struct table_id id, bool *is_equal)
-{
-    size_t low = 0;
-    for (size_t high = rows->count; low < high;) {
-        const size_t middle = low + (high - low) / 2;
-        if (compare_ids(&rows->format, get_id(rows, middle), id) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    *is_equal = low < rows->count && compare_ids(&rows->format, get_id(rows, low), id) == 0;
-    return low;
+    if (row >= rows->start && row - rows->start < rows->head.count)
+        return rows->head.ids[row - rows->start].id;
+    MC_ASSERT(row < rows->stop && rows->stop - row <= rows->tail.count);
+    return rows->tail.ids[rows->tail.count - (rows->stop - row)].id;
 }
 
 json_t *table_rows_id_json(const struct table_rows *rows, size_t row)
 {
-    const struct table_id id = get_id(rows, row);
-    return rows->format.id_type == TABLE_TEXT    ? json_stringn((const char *)id.data, id.bytes)
-           : rows->format.id_type == TABLE_INT64 ? json_sprintf("%" PRId64, (int64_t)le64_get(id.data))
-                                                 : json_sprintf("%" PRIu64, le64_get(id.data));
+    return id_json(&rows->format, get_id(rows, row));
 }
 
 void table_rows_add_id(const struct table_rows *rows, size_t row, json_t *object)
@@ -184,92 +122,90 @@ enum mcomp_status table_rows_read(const struct table_rows *rows, size_t row, flo
     return is_found ? MCOMP_OK : err_set(err, MCOMP_ABORTED, "a row has just been removed: try again");
 }
 
-struct id_writer {
-    struct table_rows *rows;
-    size_t bytes, capacity; /* The used and allocated size of rows->list. */
-    bool lacks_memory;
-};
-
-/** Implements stored_row_visitor: appends the id to the list. */
-static void append_id(void *arg, struct table_id id, const float *weights UNUSED)
-{
-    struct id_writer *writer = arg;
-    struct table_rows *rows = writer->rows;
-    if (writer->bytes + id.bytes >= writer->capacity) {
-        const size_t capacity = 2 * (writer->bytes + id.bytes);
-        uint8_t *grown = realloc(rows->list, capacity);
-        writer->lacks_memory |= !grown;
-        if (!grown)
-            return;
-        rows->list = grown;
-        writer->capacity = capacity;
-    }
-    writer->bytes = (size_t)(table_put_id(&rows->format, rows->list + writer->bytes, id) - rows->list);
-    rows->count++;
-}
-
-enum mcomp_status table_rows_list(struct table_rows *rows, const struct table_id *only, struct err *err)
-{
-    struct id_writer writer = {.rows = rows};
-    enum mcomp_status status;
-    if (only) {
-        float weights[TABLE_WIDTH_MAX];
-        bool is_found;
-        status = look_up(rows, *only, weights, &is_found, err);
-        if (is_found)
-            append_id(&writer, *only, weights);
-    } else if (rows->stored) {
-        status = stored_table_visit(rows->stored, false, append_id, &writer, err);
-    } else {
-        struct table_listing listing;
-        struct mcomp_error error;
-        status = check_call(table_list_ids(rows->live, &listing, rows->timeout_ms, &error), &error, err);
-        rows->list = listing.bytes;
-        rows->count = listing.count;
-        listing.bytes = NULL;
-        table_listing_free(&listing);
-    }
-    return status != MCOMP_OK ? status : writer.lacks_memory ? report_no_memory(err) : sort_ids(rows, err);
-}
-
-struct row_walk {
+struct live_scan {
     const struct table_rows *rows;
     table_row_visitor *visit;
     void *arg;
+    size_t batch;
+    float *weights; /* For `batch` rows, or NULL if the visitor needs none. */
 };
 
-/** Implements stored_row_visitor: passes the row on with its number. */
-static void visit_stored_row(void *arg, struct table_id id, const float *weights)
+/** Implements table_id_visitor. */
+static enum mcomp_status visit_live_rows(void *arg, struct table_id *ids, size_t count, struct mcomp_error *error)
 {
-    const struct row_walk *walk = arg;
-    bool is_listed;
-    const size_t row = table_rows_find(walk->rows, id, &is_listed);
-    if (is_listed)
-        walk->visit(walk->arg, row, weights);
+    const struct live_scan *scan = arg;
+    const struct table_rows *rows = scan->rows;
+    uint8_t found[BATCH_ROWS_MAX];
+    for (size_t length; count > 0; ids += length, count -= length) {
+        length = count < scan->batch ? count : scan->batch;
+        if (scan->weights &&
+            table_gather(rows->live, ids, length, scan->weights, found, rows->timeout_ms, error) != MCOMP_OK)
+            return error->status;
+        for (size_t i = 0; i < length; i++)
+            if (!scan->weights || found[i])
+                scan->visit(scan->arg, ids[i], scan->weights ? scan->weights + i * rows->format.width : NULL);
+    }
+    return MCOMP_OK;
 }
 
-enum mcomp_status table_rows_visit(const struct table_rows *rows, table_row_visitor *visit, void *arg, struct err *err)
+enum mcomp_status table_rows_visit(const struct table_rows *rows, bool needs_weights, table_row_visitor *visit,
+                                   void *arg, struct err *err)
 {
     if (rows->stored)
-        return stored_table_visit(rows->stored, true, visit_stored_row, &(struct row_walk){rows, visit, arg}, err);
-    const size_t width = rows->format.width, fitting = BATCH_BYTES / sizeof(float) / width;
-    const size_t batch = fitting < BATCH_ROWS_MAX ? fitting : BATCH_ROWS_MAX;
-    struct table_id *ids = calloc(batch, sizeof *ids);
-    float *weights = calloc(batch * width, sizeof *weights);
-    uint8_t found[BATCH_ROWS_MAX];
+        return stored_table_visit(rows->stored, (struct hash_range){0, UINT32_MAX}, needs_weights, visit, arg, err);
+    const size_t fitting = BATCH_BYTES / sizeof(float) / rows->format.width;
+    struct live_scan scan = {rows, visit, arg, fitting < BATCH_ROWS_MAX ? fitting : BATCH_ROWS_MAX, NULL};
     struct mcomp_error error;
-    enum mcomp_status status = ids && weights ? MCOMP_OK : report_no_memory(err);
-    for (size_t first = 0; ids && weights && first < rows->count && status == MCOMP_OK; first += batch) {
-        const size_t count = rows->count - first < batch ? rows->count - first : batch;
-        for (size_t i = 0; i < count; i++)
-            ids[i] = get_id(rows, first + i);
-        status =
-            check_call(table_gather(rows->live, ids, count, weights, found, rows->timeout_ms, &error), &error, err);
-        for (size_t i = 0; i < count && status == MCOMP_OK; i++)
-            if (found[i])
-                visit(arg, first + i, weights + i * width);
+    if (needs_weights && !(scan.weights = malloc(BATCH_BYTES)))
+        return report_no_memory(err);
+    const enum mcomp_status status = table_scan_ids(rows->live, visit_live_rows, &scan, rows->timeout_ms, &error);
+    free(scan.weights);
+    return check_call(status, &error, err);
+}
+
+/* ---- listing ---- */
+
+struct listing {
+    struct table_rows *rows;
+    struct table_id first, end;
+};
+
+/** Implements table_row_visitor. */
+static void list_id(void *arg, struct table_id row_id, const float *weights UNUSED)
+{
+    const struct listing *listing = arg;
+    struct table_rows *rows = listing->rows;
+    const struct ordered_id id = id_order(&rows->format, row_id);
+    rows->count++;
+    if (listing->first.bytes && id_compare(id, id_order(&rows->format, listing->first)) < 0)
+        rows->start++;
+    else
+        id_heap_add(&rows->head, id);
+    if (!listing->end.bytes || id_compare(id, id_order(&rows->format, listing->end)) < 0) {
+        rows->stop++;
+        id_heap_add(&rows->tail, id);
     }
-    free(ids);
-    free(weights);
-    return status;
+}
+
+enum mcomp_status table_rows_list(struct table_rows *rows, struct table_id first, size_t head, struct table_id end,
+                                  size_t tail, struct err *err)
+{
+    rows->head.limit = head;
+    rows->tail = (struct id_heap){.limit = tail, .keeps_greatest = true};
+    if (table_rows_visit(rows, false, list_id, &(struct listing){rows, first, end}, err) != MCOMP_OK ||
+        id_heap_sort(&rows->head, err) != MCOMP_OK)
+        return err->code;
+    return id_heap_sort(&rows->tail, err);
+}
+
+enum mcomp_status table_rows_list_one(struct table_rows *rows, struct table_id id, struct err *err)
+{
+    float weights[TABLE_WIDTH_MAX];
+    bool is_found;
+    if (look_up(rows, id, weights, &is_found, err) != MCOMP_OK)
+        return err->code;
+    rows->head.limit = 1;
+    if (is_found)
+        list_id(&(struct listing){.rows = rows}, id, NULL);
+    return id_heap_sort(&rows->head, err);
 }

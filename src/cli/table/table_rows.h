@@ -4,9 +4,8 @@
 #ifndef CLI_TABLE_TABLE_ROWS_H
 #define CLI_TABLE_TABLE_ROWS_H
 
-#include <jansson.h>
-
 #include "base/limits.h"
+#include "cli/table/id_heap.h"
 #include "cli/table/stored_table.h"
 #include "mcomp_table.h"
 
@@ -16,9 +15,9 @@ struct table_rows {
     struct stored_table *stored; /* owned; NULL in a grid */
     uint32_t timeout_ms;
     bool is_on_node[GRID_NODES_MAX];
-    size_t count;
-    uint8_t *list;      /* owned; the ids as table_put_id() writes them, and sorted if they are integers */
-    const char **texts; /* owned; the sorted ids in `list`, or NULL if they are integers */
+    size_t count;              /* The number of rows that the last listing or summary found. */
+    struct id_heap head, tail; /* The listed ids. */
+    size_t start, stop;        /* The first row of `head`, and the row after `tail`. */
 };
 
 /** Return the names that Python has for a table's types. */
@@ -33,15 +32,13 @@ MUST_CHECK enum mcomp_status table_rows_open(struct table_rows *rows, struct mco
                                              struct err *err);
 void table_rows_close(struct table_rows *rows);
 
-/** Lists the ids, which takes up to 24 bytes of memory for each, and a text's length. If `only` is not NULL, lists only
- *  that id, if its row is stored. Call it once. Errors: those of reading. */
-MUST_CHECK enum mcomp_status table_rows_list(struct table_rows *rows, const struct table_id *only, struct err *err);
+/** Counts the rows, and lists the first `head` from the id `first` on, and the last `tail` before the id `end`. An
+ * empty id sets no bound. Only listed rows can be read by their numbers. Call it once. Errors: those of reading. */
+MUST_CHECK enum mcomp_status table_rows_list(struct table_rows *rows, struct table_id first, size_t head,
+                                             struct table_id end, size_t tail, struct err *err);
 
-/** Returns the number of the first row whose id is not less than `id`, and sets *is_equal if it has that id. */
-size_t table_rows_find(const struct table_rows *rows, struct table_id id, bool *is_equal);
-
-/** Orders two rows by their ids, which must have the same type. */
-int table_rows_compare(const struct table_rows *a, size_t a_row, const struct table_rows *b, size_t b_row);
+/** Like table_rows_list(), as if the table had no other row than that of `id`. */
+MUST_CHECK enum mcomp_status table_rows_list_one(struct table_rows *rows, struct table_id id, struct err *err);
 
 /** Returns a row's id as a string, or NULL if out of memory. */
 json_t *table_rows_id_json(const struct table_rows *rows, size_t row);
@@ -53,10 +50,9 @@ void table_rows_add_id(const struct table_rows *rows, size_t row, json_t *object
 MUST_CHECK enum mcomp_status table_rows_read(const struct table_rows *rows, size_t row, float *weights,
                                              struct err *err);
 
-typedef void table_row_visitor(void *arg, size_t row, const float *weights);
-
-/** Visits the listed rows that still exist, in no particular order. Errors: those of reading. */
-MUST_CHECK enum mcomp_status table_rows_visit(const struct table_rows *rows, table_row_visitor *visit, void *arg,
-                                              struct err *err);
+/** Visits each row that exists throughout the call once, and others at most once, in no particular order and in bounded
+ *  memory. Unless `needs_weights` is set, the visitor gets NULL for them. Errors: those of reading. */
+MUST_CHECK enum mcomp_status table_rows_visit(const struct table_rows *rows, bool needs_weights,
+                                              table_row_visitor *visit, void *arg, struct err *err);
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/call.h"
 #include "client/regions/epochs.h"
 
 /** The directory entries that region_replace() changes. */
@@ -47,9 +48,11 @@ enum mcomp_status region_replace(struct mcomp *grid, const char *name, const cha
         if (status != MCOMP_OK)
             break;
         *has_retired = region_find(&directory, name) != NULL;
-        if (region_lookup(&directory, replacement, &entry, &err) == MCOMP_OK &&
-            rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK &&
-            rename_entries(&directory, replacement, name, &renaming, &err) == MCOMP_OK)
+        if (*has_retired && !retired)
+            status = error_set(error, MCOMP_ALREADY_EXISTS, 0, MCOMP_NO_NODE, "region %s has just been created", name);
+        else if (region_lookup(&directory, replacement, &entry, &err) == MCOMP_OK &&
+                 (!retired || rename_entries(&directory, name, retired, &renaming, &err) == MCOMP_OK) &&
+                 rename_entries(&directory, replacement, name, &renaming, &err) == MCOMP_OK)
             status = region_store_entries(&call, &directory, renaming.entry, renaming.count, &raced);
         else
             status = region_set_error(&call, &err);

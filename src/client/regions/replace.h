@@ -9,7 +9,8 @@
 /** Renames the region `replacement` to `name`. If a region has that name, it is renamed to `retired` at the same
  *  instant, and *has_retired is set. The later parts of a dictionary are renamed with their first part. No bytes move,
  *  so clients that have the retired region open keep using it.
- *  Errors: NOT_FOUND `replacement` does not exist; ALREADY_EXISTS `retired` does; INVALID_ARGUMENT a name is too long;
+ *  Errors: NOT_FOUND `replacement` does not exist; ALREADY_EXISTS `retired` does, or it is NULL and `name` does;
+ *  INVALID_ARGUMENT a name is too long;
  *  those of the connection, after which the regions may have been renamed. */
 MCOMP_MUST_CHECK enum mcomp_status region_replace(struct mcomp *grid, const char *name, const char *replacement,
                                                   const char *retired, int *has_retired, uint32_t timeout_ms,

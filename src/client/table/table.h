@@ -28,17 +28,13 @@ MUST_CHECK enum mcomp_status table_write(struct mcomp_table *table, enum table_o
                                          const struct table_id *ids, size_t count, const float *rows,
                                          uint32_t timeout_ms, struct mcomp_error *error);
 
-/** All ids of a table. */
-struct table_listing {
-    struct table_id *ids; /* They point into `bytes`. */
-    size_t count;
-    uint8_t *bytes;
-};
+/** Receives some ids, which are valid until it returns. It may use the table. An error stops the scan. */
+typedef enum mcomp_status table_id_visitor(void *arg, struct table_id *ids, size_t count, struct mcomp_error *error);
 
-/** Lists each row that exists throughout the call once. Call table_listing_free() in any case. */
-MUST_CHECK enum mcomp_status table_list_ids(struct mcomp_table *table, struct table_listing *listing,
+/** Visits the id of each row that exists throughout the call once, and other ids at most once, in bounded memory. The
+ *  ids come in the order of their hashes. Errors: ABORTED if the table was replaced; those of the visitor. */
+MUST_CHECK enum mcomp_status table_scan_ids(struct mcomp_table *table, table_id_visitor *visit, void *arg,
                                             uint32_t timeout_ms, struct mcomp_error *error);
-void table_listing_free(struct table_listing *listing);
 
 /** Orders two `struct table_id`s, for qsort() and bsearch(). */
 int table_compare_ids(const void *a, const void *b);

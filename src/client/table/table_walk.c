@@ -15,7 +15,6 @@
 struct slice {
     struct hash_range range;
     uint64_t cursor;
-    uint64_t seed; /* The table's id when the cursor was returned. */
     bool is_done;
 };
 
@@ -23,14 +22,17 @@ struct walk {
     struct mcomp_table *table;
     struct slice *slices;
     size_t count;
-    bool lacks_memory;
+    uint64_t seed; /* The table's id, once a request has been planned. */
+    bool has_answer, lacks_memory;
     /* for a search */
     const Mcomp__V1__TableSearch *search;
     struct table_best *best;
     uint32_t first_query, query_count;
-    /* for a listing */
-    struct table_listing *listing;
-    size_t bytes, capacity;
+    /* for a scan */
+    table_id_visitor *visit;
+    void *arg;
+    uint8_t *list; /* Owned. The ids that the current round has received. */
+    size_t listed, bytes, capacity;
 };
 
 struct slice_request {
@@ -50,7 +52,7 @@ static bool advance(struct slice_request *request, uint64_t cursor)
     struct slice *slice = &request->walk->slices[request->index];
     slice->cursor = cursor;
     slice->is_done = cursor == 0;
-    request->is_answered = true;
+    request->is_answered = request->walk->has_answer = true;
     return true;
 }
 
@@ -82,17 +84,17 @@ static bool take_ids(const struct query *query, const Mcomp__V1__Response *respo
     if (table_count_ids(&walk->table->format, ids.data, ids.len, &count, &ignored) != MCOMP_OK)
         return false;
     if (walk->bytes + ids.len > walk->capacity) {
-        uint8_t *grown = realloc(walk->listing->bytes, 2 * (walk->bytes + ids.len));
+        uint8_t *grown = realloc(walk->list, 2 * (walk->bytes + ids.len));
         walk->lacks_memory |= !grown;
         if (!grown)
             return true;
-        walk->listing->bytes = grown;
+        walk->list = grown;
         walk->capacity = 2 * (walk->bytes + ids.len);
     }
     if (ids.len > 0)
-        memcpy(walk->listing->bytes + walk->bytes, ids.data, ids.len);
+        memcpy(walk->list + walk->bytes, ids.data, ids.len);
     walk->bytes += ids.len;
-    walk->listing->count += count;
+    walk->listed += count;
     return advance(request, response->table_scan->cursor);
 }
 
@@ -103,9 +105,9 @@ static enum mcomp_status plan_request(struct walk *walk, size_t index, struct sl
     struct slice slice = walk->slices[index];
     const struct part_location part = location_find_part(&walk->table->dict.location, slice.range.first);
     uint64_t seed = part.is_ranged ? hash_range_toggle_id(part.range, part.part.id) : part.part.id;
-    if (slice.cursor && slice.seed != seed)
+    if (walk->has_answer && walk->seed != seed)
         return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the table was replaced during the call: try again");
-    slice.seed = seed;
+    walk->seed = seed;
     if (part.range.last < slice.range.last) {
         struct slice *slices = realloc(walk->slices, (walk->count + 1) * sizeof *slices);
         if (!slices)
@@ -132,6 +134,21 @@ static enum mcomp_status plan_request(struct walk *walk, size_t index, struct sl
     request->query = walk->search ? query_create(WIRE_OP_TABLE_SEARCH, &request->search, take_matches, request)
                                   : query_create(WIRE_OP_TABLE_SCAN, &request->scan, take_ids, request);
     return MCOMP_OK;
+}
+
+/** Passes the ids that a round has received to the visitor. */
+static enum mcomp_status visit_listed_ids(struct walk *walk, struct mcomp_error *error)
+{
+    struct table_id *ids = calloc(walk->listed, sizeof *ids);
+    const uint8_t *at = walk->list;
+    if (!ids)
+        return table_report_no_memory(error);
+    for (size_t i = 0; i < walk->listed; i++)
+        ids[i] = table_next_id(&walk->table->format, &at);
+    enum mcomp_status status = walk->visit(walk->arg, ids, walk->listed, error);
+    walk->listed = walk->bytes = 0;
+    free(ids);
+    return status;
 }
 
 /** Sends a request for each of the first unfinished slices, and sets *count to their number. */
@@ -177,36 +194,24 @@ static enum mcomp_status run_walk(struct walk *walk, uint32_t timeout_ms, struct
         return table_report_no_memory(error);
     walk->slices->range.last = UINT32_MAX;
     walk->count = 1;
+    walk->has_answer = false;
     enum mcomp_status status = MCOMP_OK;
-    for (size_t sent = 1; sent > 0 && status == MCOMP_OK;)
+    for (size_t sent = 1; sent > 0 && status == MCOMP_OK;) {
         status = run_round(walk, timeout_ms, &deadline_ns, &sent, error);
+        if (status == MCOMP_OK && walk->listed > 0) {
+            status = visit_listed_ids(walk, error);
+            deadline_ns = region_io_deadline_ns(walk->table->dict.grid, timeout_ms);
+        }
+    }
+    free(walk->list);
     free(walk->slices);
     return status;
 }
 
-/* ---- listing ---- */
-
-enum mcomp_status table_list_ids(struct mcomp_table *table, struct table_listing *listing, uint32_t timeout_ms,
+enum mcomp_status table_scan_ids(struct mcomp_table *table, table_id_visitor *visit, void *arg, uint32_t timeout_ms,
                                  struct mcomp_error *error)
 {
-    *listing = (struct table_listing){0};
-    enum mcomp_status status = run_walk(&(struct walk){.table = table, .listing = listing}, timeout_ms, error);
-    if (status != MCOMP_OK)
-        return status;
-    listing->ids = calloc(listing->count + 1, sizeof *listing->ids);
-    if (!listing->ids)
-        return table_report_no_memory(error);
-    const uint8_t *at = listing->bytes;
-    for (size_t i = 0; i < listing->count; i++)
-        listing->ids[i] = table_next_id(&table->format, &at);
-    return MCOMP_OK;
-}
-
-void table_listing_free(struct table_listing *listing)
-{
-    free(listing->ids);
-    free(listing->bytes);
-    *listing = (struct table_listing){0};
+    return run_walk(&(struct walk){.table = table, .visit = visit, .arg = arg}, timeout_ms, error);
 }
 
 /* ---- searching ---- */

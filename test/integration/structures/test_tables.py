@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import json
 import multiprocessing
@@ -16,6 +17,7 @@ import subprocess
 import sys
 import unittest
 import zlib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -280,6 +282,13 @@ class Safety(TableCase):
                 count = len(table)
                 self.assertTrue(0 < count < 8192, count)
                 self.assertRaises(mcomp.PermissionDenied, grid.table, "other", 1)
+                files = real.path("ids.npy"), real.path("rows.npy")
+                table.drop()
+                np.save(files[0], np.arange(count))
+                np.save(files[1], np.ones((count, 1), "f4"))
+                real.mcomp("table", "load", "shop:loaded", *files)
+                self.assertEqual(len(grid.table("shop:loaded")), count)
+                grid.table("shop:items", 256, optimizer=mcomp.SGD(1)).add_at(np.arange(count := 100), 1)
             with real.acting_as("reader"), mcomp.Grid(real.config, timeout=PATIENCE_S) as grid:
                 table = grid.table("shop:items", 256)
                 self.assertEqual(table.top_k(table[[-1, -2]], 3)[0].shape, (2, 3))
@@ -372,6 +381,63 @@ class Commands(TableCase):
                 self.assert_same_rows(table, before)
                 self.real.mcomp("doctor", check=False)
                 table.drop()
+
+    def test_readers_never_see_a_partial_table(self) -> None:
+        files = self.real.path("ids.npy"), self.real.path("rows.npy")
+        ids = np.arange(60000)
+        np.save(files[0], ids)
+        np.save(files[1], np.ones((len(ids), 128), "f4"))
+        for name in ("t", "n" * 58, "a long name, " * 9):
+            table = self.create(name, 128, seed=0)
+            table.drop()
+            for command in ("table", "load", name, *files), ("snapshot", "restore", "--yes", "newest", f"dict/{name}"):
+                with ThreadPoolExecutor() as pool:
+                    done = pool.submit(self.real.mcomp, *command)
+                    while not done.done():
+                        with contextlib.suppress(mcomp.NotFound):
+                            self.assertTrue(table[ids[::100]].all(), command)
+                    done.result()
+                (listed,) = json.loads(self.real.mcomp("table", "list", "--json").stdout)["tables"]
+                self.assertEqual((listed["name"], listed["rows"]), (name, len(ids)))
+                self.real.mcomp("snapshot", "now")
+                table.drop()
+
+    def test_a_failed_restore_changes_nothing(self) -> None:
+        with Grid(segment_size="32MiB", snapd=True) as real, mcomp.Grid(real.config, timeout=PATIENCE_S) as grid:
+            table = grid.table("t", 256, seed=1)
+            table[np.arange(12000)] = 1
+            real.mcomp("snapshot", "now")
+            table.drop()
+            table = grid.table("t", 256, seed=1)
+            table[[-1]] = 2
+            grid.create_region("filler", 22 << 20)
+            done = real.mcomp("snapshot", "restore", "--yes", "newest", "dict/t", check=False)
+            self.assertEqual((done.returncode, b"nothing was changed" in done.stderr), (1, True), done.stderr)
+            self.assertEqual((len(table), table[[-1]][0, 0]), (1, 2))
+            self.assertNotIn(b"restoring", real.mcomp("region", "list").stdout)
+
+    def test_a_damaged_description_is_reported_and_restored(self) -> None:
+        table = self.create("t", 4)
+        table[[1]] = self.create("other", 4)[[1]] = 1
+        self.real.mcomp("snapshot", "now")
+        self.real.mcomp("write", "--force", "dict/t+192", "--hex", "77" * 8)
+        self.assertIn(b"dict/t is damaged", self.real.mcomp("doctor", check=False).stdout)
+        listed = self.real.mcomp("table", "list")
+        self.assertEqual((b"other" in listed.stdout, b"t is left out" in listed.stderr), (True, True))
+        self.real.mcomp("snapshot", "restore", "--yes", "newest", "dict/t")
+        self.assertEqual(table[[1]].sum(), 4)
+
+    def test_empty_and_pickled_files(self) -> None:
+        files = self.real.path("ids.npy"), self.real.path("rows.npy")
+        table = self.create("t", 3, ids=str, seed=0)
+        self.real.mcomp("table", "save", "t", *files)
+        table.drop()
+        self.real.mcomp("table", "load", "t", *files)
+        self.assertEqual(len(table), 0)
+        np.save(files[0], np.array(["a"], object))
+        self.assertIn(b"astype()", self.real.mcomp("table", "load", "t", *files, check=False).stderr)
+        os.truncate(files[0], 0)
+        self.assertIn(b"is empty", self.real.mcomp("table", "load", "t", *files, check=False).stderr)
 
     def test_the_example_learns_and_resumes(self) -> None:
         groups = [f"fruit{one}" for one in range(8)], [f"tool{one}" for one in range(8)]

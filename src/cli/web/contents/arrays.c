@@ -11,6 +11,7 @@
 #include "cli/array/index.h"
 #include "cli/array/summary.h"
 #include "cli/output/output.h"
+#include "cli/table/id_index.h"
 #include "core/regions/format.h"
 
 #define SUMMARY_TIMEOUT_MS 10000u
@@ -34,7 +35,7 @@ static enum mcomp_status open_table(struct array *array, struct mcomp *grid, con
         return err_set(err, MCOMP_INVALID_ARGUMENT, "name: " NAME_RULE_TEXT);
     if (query->snapshot && snapshot_reader_open(reader, query->snapshot, err) != MCOMP_OK)
         return err_wrap(err, MCOMP_UNAVAILABLE, "the snapshot cannot be read");
-    return array_open_table(array, grid, *reader, stored, NULL, SUMMARY_TIMEOUT_MS, err);
+    return array_open_table(array, grid, *reader, stored, SUMMARY_TIMEOUT_MS, err);
 }
 
 static enum mcomp_status handle_array(struct mcomp *grid, const struct web_query *query, array_handler *handler,
@@ -79,7 +80,7 @@ enum mcomp_status arrays_get_summary(struct mcomp *grid, const struct web_query 
 
 /** A page of the table of elements. */
 struct element_page {
-    const struct array *array;
+    struct array *array;
     uint64_t shape[INDEX_AXES_MAX]; /* the axes of the rows, and then the columns */
     uint32_t axes;                  /* The number of axes that count as rows. */
     uint64_t row_bytes, row, column, columns;
@@ -108,15 +109,30 @@ static void clean_index(const char *text, bool joins_digits, char index[INDEX_BY
     index[used] = '\0';
 }
 
+/** Parses an index. For a table, sets *ids and only the slice of the columns. */
 static enum mcomp_status parse_start(const struct element_page *page, const char *index, struct slice *slices,
-                                     struct err *err)
+                                     struct id_index *ids, struct err *err)
 {
     const struct array *array = page->array;
-    if (!array->record_text && array_parse_index(array, index, slices, err) != MCOMP_OK)
+    if (!array->table)
+        return index_parse(index, page->shape, array->info.dimensions + (array->record_text != NULL), slices, err);
+    const enum mcomp_status status = id_index_parse(&array->table->format, index, ids, err);
+    slices[1] = ids->columns;
+    return status;
+}
+
+/** Lists the ids of a table's page and the first of its neighbours, and sets the slice of the rows from the page on. */
+static enum mcomp_status list_page_ids(struct element_page *page, struct table_id first, struct slice *slice,
+                                       struct err *err)
+{
+    struct table_rows *rows = page->array->table;
+    if (table_rows_list(rows, first, PAGE_ROWS + 1, first, PAGE_ROWS, err) != MCOMP_OK)
         return err->code;
-    if (array->table)
-        slices[0].count = array_rows(array) - slices[0].start;
-    return array->record_text ? index_parse(index, page->shape, array->info.dimensions + 1, slices, err) : MCOMP_OK;
+    array_set_table_rows(page->array, page->shape[0] = rows->count);
+    *slice = (struct slice){rows->start, rows->count - rows->start, 1, false};
+    return slice->count ? MCOMP_OK
+                        : err_set(err, MCOMP_INVALID_ARGUMENT, "no row%s is stored",
+                                  first.bytes ? " with this or a greater id" : "");
 }
 
 /** Sets where the page starts. An index that NumPy would refuse may have separators in its numbers. */
@@ -124,15 +140,16 @@ static enum mcomp_status find_start(struct element_page *page, const char *text,
 {
     const uint32_t dimensions = page->array->info.dimensions + (page->array->record_text != NULL);
     struct slice slices[INDEX_AXES_MAX] = {0};
+    struct id_index ids;
     char index[INDEX_BYTES];
     clean_index(text, false, index);
-    if (parse_start(page, index, slices, err) != MCOMP_OK) {
+    if (parse_start(page, index, slices, &ids, err) != MCOMP_OK) {
         clean_index(text, true, index);
-        if (parse_start(page, index, slices, err) != MCOMP_OK)
+        if (parse_start(page, index, slices, &ids, err) != MCOMP_OK)
             return err->code;
     }
-    if (page->array->table && slices[0].count == 0)
-        return err_set(err, MCOMP_INVALID_ARGUMENT, "no row%s is stored", index[0] ? " with this or a greater id" : "");
+    if (page->array->table && list_page_ids(page, id_bound_get(&ids.first), slices, err) != MCOMP_OK)
+        return err->code;
     for (uint32_t axis = 0; axis < dimensions; axis++)
         if (slices[axis].count == 0)
             return err_set(err, MCOMP_INVALID_ARGUMENT, "the slice of axis %" PRIu32 " is empty", axis);
@@ -223,11 +240,12 @@ static enum mcomp_status list_elements(struct array *array, const struct web_que
     page.shape[page.axes] = has_column_axis ? page.shape[page.axes] : array->values;
     page.row_bytes = array->element_bytes * (has_column_axis ? page.shape[page.axes] : 1);
     array->timeout_ms = PAGE_TIMEOUT_MS;
+    const enum mcomp_status status = find_start(&page, index ? index : "", &page.failure);
     json_t *axes = json_array();
     for (uint32_t axis = 0; axis < page.axes; axis++)
         json_array_append_new(axes, json_integer((json_int_t)page.shape[axis]));
     *json = json_pack("{s:o, s:I}", "axes", axes, "columns", (json_int_t)page.shape[page.axes]);
-    if (find_start(&page, index ? index : "", &page.failure) == MCOMP_OK) {
+    if (status == MCOMP_OK) {
         json_object_set_new(*json, "row", json_integer((json_int_t)page.row));
         json_object_set_new(*json, "column", json_integer((json_int_t)page.column));
         json_object_set_new(*json, "headers", choose_columns(&page));

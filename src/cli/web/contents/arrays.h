@@ -23,7 +23,7 @@ MUST_CHECK enum mcomp_status arrays_get_summary(struct mcomp *grid, const struct
  *      "headers", "rows"  the page: [TEXT], and [{"index": TEXT, "cells": [TEXT, or null if it is unknown]}]
  *      "problem"          why the index is invalid, instead of the page; or why cells are unknown
  *
- *  For a table, this lists all ids, and the page starts at the first that is not less than the index. Each "index" is
+ *  For a table, this scans all ids, and the page starts at the first that is not less than the index. Each "index" is
  * an id. "ids" is their type, and "row_ids" maps the first rows of this page and its neighbours to their ids. */
 MUST_CHECK enum mcomp_status arrays_get_elements(struct mcomp *grid, const struct web_query *query, json_t **json,
                                                  struct err *err);

@@ -14,6 +14,7 @@
  *      "values"           [{"id": TEXT, "column": N, "before": TEXT, "after": TEXT}] of the first changes. A new or
  *                         removed row has one item, without a column, and with null for the state that lacks it
  *
+ *  Memory is bounded: a large table is compared in several passes, each for a range of the ids' CRC-32.
  *  The caller releases *json. Errors: those of snapshot_reader_open() and array_open_table(). */
 MUST_CHECK enum mcomp_status table_diff(const struct past_state_pair *moments, const char *name, json_t **json,
                                         struct err *err);

@@ -72,7 +72,7 @@ function fillElements(elements, {headers, rows, ids}) {
     );
 }
 
-/** Creates the view of an array or table. Loading a table's elements lists all its ids, so no timer does that.
+/** Creates the view of an array or table. Loading a table's elements scans all its ids, so no timer does that.
  *  @param {import("./summary.js").Source} source @param {import("./data.js").Navigation} navigation @returns {import("./text.js").View} */
 export function createArrayView(source, navigation) {
     const is_table = "table" in source.params,

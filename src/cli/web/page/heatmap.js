@@ -28,7 +28,8 @@ function cellBox({rows, columns, cell_rows, cell_columns}, cell) {
 /** Returns the rectangle that marks a band's zero rows, like cellBox(). @param {any} picture @param {number[]} band */
 function bandBox(picture, [number, count]) {
     const [, y, , high] = cellBox(picture, number * Math.ceil(picture.columns / picture.cell_columns));
-    return [0, y, Math.max(0.05, count / Math.round(high * picture.rows)), high];
+    const rows = picture.ranges?.[number][1] ?? Math.round(high * picture.rows);
+    return [0, y, Math.max(0.05, count / rows), high];
 }
 
 /** @param {CanvasRenderingContext2D} context @param {any} picture @param {string[]} ramp */
@@ -54,7 +55,7 @@ function paint(context, picture, ramp) {
 }
 
 /** Returns what is under the pointer: a nearby NaN or infinity, else a nearby zero row, else the value there.
- *  `position` counts the field's values in C order.
+ *  `position` counts the field's values in C order, or is the index of a table's value.
  *  @param {any} picture @param {MouseEvent} event */
 function findTarget(picture, event) {
     const box = /** @type {HTMLElement} */ (event.target).getBoundingClientRect(),
@@ -85,18 +86,20 @@ function findTarget(picture, event) {
     }
     const row = pick(y, picture.rows),
         band = findNearest(picture.bands, (item) => bandBox(picture, item));
-    return band
-        ? {position: band[2] * picture.columns, text: `${exact(band[1])} zero ${band[1] === 1 ? "row" : "rows"} here`}
-        : {position: row * picture.columns + pick(x, picture.columns), text: ""};
+    if (!band) return {position: row * picture.columns + pick(x, picture.columns), text: ""};
+    const [, count, first] = band;
+    return {
+        position: picture.ranges ? first : first * picture.columns,
+        text: `${exact(count)} zero ${count === 1 ? "row" : "rows"} here`,
+    };
 }
 
-/** Converts a position to an index. That of a table starts with an id: the row's if it is known, and else the first of
- *  its band.
- *  @param {any} field @param {number} position @returns {any[]} */
-function indexAt({shape, picture: {row_ids, cell_rows}}, position) {
-    const index = unravel(position, shape),
-        [row, column] = index;
-    return row_ids ? [row_ids[row] ?? row_ids[row - (row % cell_rows)], column] : index;
+/** Converts a position to an index. That of a table starts with the first id of the position's band.
+ *  @param {any} field @param {number | any[]} position @returns {any[]} */
+function indexAt({shape, picture: {ranges, columns, cell_rows}}, position) {
+    if (Array.isArray(position)) return position;
+    if (!ranges) return unravel(position, shape);
+    return [ranges[Math.floor(position / columns / cell_rows)][0], position % columns];
 }
 
 /** Creates the heat map.
@@ -104,8 +107,9 @@ function indexAt({shape, picture: {row_ids, cell_rows}}, position) {
 export function createHeatMap(field, show, format) {
     const {picture} = field,
         {ramp} = readColours(),
-        cell = `${exact(picture.cell_rows)} × ${exact(picture.cell_columns)}`,
-        advice = `Rows run down${picture.row_ids ? " by id" : ""}; a cell is the mean of ${cell}. Click for the elements.`,
+        is_uneven = picture.ranges?.slice(0, -1).some((/** @type {any[]} */ [, rows]) => rows !== picture.cell_rows),
+        cell = `${is_uneven ? "about " : ""}${exact(picture.cell_rows)} × ${exact(picture.cell_columns)}`,
+        advice = `Rows run down${picture.ranges ? " by id" : ""}; a cell is the mean of ${cell}. Click for the elements.`,
         hover = el("p", {className: "muted small"}, advice),
         scale = el("canvas", {width: ramp.length, height: 1});
     const canvas = el("canvas", {
