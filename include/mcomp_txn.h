@@ -19,8 +19,8 @@
  *
  *  Conflicts. Transactions that touch a common 64-byte line, one of them to change it, exclude each other; whoever comes second on several nodes
  *  is turned away, and so is who meets a node that a snapshot has just frozen. The library then tries again by itself, after a pause that doubles
- *  from 1 ms to 100 ms, each time a random half to whole of that, as often as mcomp_txn_attempts() allows and the time-out lets it. Once that has happened,
- *  transactions of one handle that touch the same lines and have no bound of attempts go one after the other, whatever threads or queues make them.
+ *  from 1 ms to 100 ms, each time a random half to whole of that, as often as mcomp_txn_attempts() allows and the time-out lets it. The more conflicts
+ *  a handle's transactions have, the fewer of them run at once, whatever threads or queues make them. Those with a bound of attempts are not held back.
  *
  *  A struct mcomp_txn belongs to one thread at a time. It may be committed again and again (the items stay), or emptied by mcomp_txn_reset(). */
 #ifndef MCOMP_TXN_H

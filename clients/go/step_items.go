@@ -240,14 +240,38 @@ func (g *Grid) transactSteps(ctx context.Context, op string, items []Item, epoch
 			defer s.job.hold.finishing.Add(-1)
 		}
 	}
+	placed, err := g.resolveSteps(ctx, items)
+	if err != nil {
+		return err
+	}
+	return g.transactThrottled(ctx, op, placed, func(ctx context.Context, ticket *throttleTicket) error {
+		if ticket != nil { // the structures may have grown during the wait
+			adoptSharedLayouts(items)
+			placed = nil
+		}
+		return g.commitSteps(ctx, op, items, placed, epochs, ticket)
+	})
+}
+
+func adoptSharedLayouts(items []Item) {
+	for i := range items {
+		if s := items[i].step; s != nil {
+			s.target.adoptSharedLayout()
+		}
+	}
+}
+
+// commitSteps repeats the transaction while its structures move or grow. placed is the result of resolveSteps, or nil.
+func (g *Grid) commitSteps(ctx context.Context, op string, items, placed []Item, epochs epochs, ticket *throttleTicket) (err error) {
 	retry := g.newRetrier(op)
 	defer retry.close()
-	for {
-		placed, err := g.resolveSteps(ctx, items)
-		if err != nil {
-			return err
+	for ; ; placed = nil {
+		if placed == nil {
+			if placed, err = g.resolveSteps(ctx, items); err != nil {
+				return err
+			}
 		}
-		err = g.transactWith(ctx, op, placed, epochs)
+		err = g.transactWith(ticket.attach(ctx), op, placed, epochs)
 		if err == nil {
 			for i := range placed {
 				if s := placed[i].step; s != nil && s.job != nil {

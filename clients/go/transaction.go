@@ -89,6 +89,7 @@ type transaction struct {
 	refused  int           // the number of its item
 	result   *pbStepResult // the same
 	wait     *stepWait
+	lines    *lineTicket // nil on one node
 }
 
 func (g *Grid) transact(ctx context.Context, op string, items []Item) (err error) {
@@ -167,7 +168,7 @@ func (g *Grid) transactItems(ctx context.Context, op string, items []Item, epoch
 			place.late.Stop()
 			g.lineLocks.release(place)
 		}()
-		longest = conflictInTurn
+		longest, t.lines = conflictInTurn, place
 	}
 	return g.attempt(ctx, t, most, longest, fail)
 }
@@ -207,13 +208,30 @@ func (g *Grid) attempt(ctx context.Context, t *transaction, most uint64, longest
 			return fail(b.refusal, NotDone)
 		}
 		if attempt < most {
-			pause(ctx, int(attempt), conflictFirst, longest)
+			g.backOff(ctx, t, b.reason, int(attempt), longest)
 		}
 		if attempt >= most || ctx.Err() != nil {
 			return fail(b.explain(attempt), NotDone)
 		}
 	}
 	return nil
+}
+
+// backOff waits until an aborted transaction may make its next attempt, or ctx ends.
+func (g *Grid) backOff(ctx context.Context, t *transaction, reason pbTransactionResult_Reason, attempt int, longest time.Duration) {
+	ticket, _ := ctx.Value(ticketKey{}).(*throttleTicket)
+	isConflict := ticket != nil && t.lines != nil && reason == pbTransactionResult_REASON_BUSY
+	mustQueue := isConflict && ticket.recordConflict()
+	if mustQueue { // the holders of the slots may be waiting for these lines
+		g.lineLocks.release(t.lines)
+	}
+	if isConflict && ticket.isExempt() {
+		longest = conflictLast
+	}
+	pause(ctx, attempt, conflictFirst, longest)
+	if mustQueue {
+		ticket.enter(ctx, &waitLimit{})
+	}
 }
 
 func (t *transaction) check(maxMessage uint64) *Error {

@@ -5,6 +5,7 @@ package mcomp
 import (
 	"container/list"
 	"context"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,22 @@ type nodeSet [nodesMax / 64]uint64
 func (s *nodeSet) add(node int)      { s[node/64] |= 1 << (node % 64) }
 func (s *nodeSet) has(node int) bool { return s[node/64]&(1<<(node%64)) != 0 }
 
+func (s *nodeSet) count() (count int) {
+	for _, word := range s {
+		count += bits.OnesCount64(word)
+	}
+	return count
+}
+
+// addNodesOfRange adds the nodes that hold a range, unless it is empty or outside the grid.
+func (g *Grid) addNodesOfRange(nodes *nodeSet, address, length uint64) {
+	if length > 0 && g.holds(address, length) {
+		for node := address / g.config.SegmentSize; node <= (address+length-1)/g.config.SegmentSize; node++ {
+			nodes.add(int(node))
+		}
+	}
+}
+
 // A windowKey identifies the calls that wait for each other. It has their nodes, so that a node that is down holds up only its own calls.
 type windowKey struct {
 	nodes     nodeSet
@@ -40,6 +57,7 @@ func keyOfNode(node int, class string) (key windowKey) {
 // A callWindow exists while it has calls. Its fields are guarded by windowTable.mu.
 type callWindow struct {
 	key      windowKey
+	size     float64 // number of slots; only that of a throttle changes
 	active   int
 	waiters  list.List // has a channel for each waiting call, which is closed to admit it
 	progress time.Time // when a call last succeeded
@@ -82,20 +100,34 @@ func (l *waitLimit) apply(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, l.left())
 }
 
-// enter acquires one of a window's `size` places, or returns nil if ctx or the limit ends first. held is a window in which the call has a slot, or nil.
-func (t *windowTable) enter(ctx context.Context, key windowKey, size int, limit *waitLimit, held *callWindow) *callWindow {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+// get finds or creates a window. The caller must hold t.mu, and enter the window before it releases that.
+func (t *windowTable) get(key windowKey, size int) *callWindow {
 	w := t.windows[key]
 	if w == nil {
 		if t.windows == nil {
 			t.windows = map[windowKey]*callWindow{}
 		}
-		w = &callWindow{key: key}
+		w = &callWindow{key: key, size: float64(size)}
 		t.windows[key] = w
 	}
-	if w.active < size {
-		w.active++
+	return w
+}
+
+// tryEnter acquires a slot, if one is free.
+func (w *callWindow) tryEnter() bool {
+	if w.active >= int(w.size) {
+		return false
+	}
+	w.active++
+	return true
+}
+
+// enter acquires one of a window's `size` places, or returns nil if ctx or the limit ends first. held is a window in which the call has a slot, or nil.
+func (t *windowTable) enter(ctx context.Context, key windowKey, size int, limit *waitLimit, held *callWindow) *callWindow {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	w := t.get(key, size)
+	if w.tryEnter() {
 		return w
 	}
 	if held != nil {
@@ -106,16 +138,19 @@ func (t *windowTable) enter(ctx context.Context, key windowKey, size int, limit 
 			}
 		}()
 	}
-	if !t.wait(ctx, w, limit) {
+	if !t.wait(ctx, w, limit, false) {
 		return nil
 	}
 	return w
 }
 
 // wait reports whether the call was given a slot. The caller must hold t.mu, which is released meanwhile.
-func (t *windowTable) wait(ctx context.Context, w *callWindow, limit *waitLimit) bool {
+func (t *windowTable) wait(ctx context.Context, w *callWindow, limit *waitLimit, inFront bool) bool {
 	admitted := make(chan struct{})
 	waiter := w.waiters.PushBack(admitted)
+	if inFront {
+		w.waiters.MoveToFront(waiter)
+	}
 	for {
 		t.mu.Unlock()
 		awaitClose(ctx, admitted, limit)
@@ -157,12 +192,18 @@ func (t *windowTable) leave(w *callWindow, succeeded bool) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.leaveLocked(w, succeeded)
+}
+
+func (t *windowTable) leaveLocked(w *callWindow, succeeded bool) {
 	if succeeded {
 		w.progress = time.Now()
 	}
-	if first := w.waiters.Front(); first != nil {
-		close(w.waiters.Remove(first).(chan struct{}))
-	} else if w.active--; w.active == 0 {
+	w.active--
+	for w.waiters.Len() > 0 && w.tryEnter() {
+		close(w.waiters.Remove(w.waiters.Front()).(chan struct{}))
+	}
+	if w.active == 0 {
 		delete(t.windows, w.key)
 	}
 }
@@ -254,18 +295,14 @@ func (g *Grid) admitItems(ctx context.Context, op string, items []Item) (context
 				}
 				key.structure = s.target.region
 				key.nodes.add(g.nodeAt(region.part.Address).number)
-			} else if address, length := items[i].address, items[i].length(); length > 0 && g.holds(address, length) {
-				for node := address / g.config.SegmentSize; node <= (address+length-1)/g.config.SegmentSize; node++ {
-					key.nodes.add(int(node))
-				}
+			} else {
+				g.addNodesOfRange(&key.nodes, items[i].address, items[i].length())
 			}
 		}
 		return key, nil
 	})
-	for i := 0; a.window != nil && i < len(items); i++ {
-		if s := items[i].step; s != nil {
-			s.target.adoptSharedLayout()
-		}
+	if a.window != nil {
+		adoptSharedLayouts(items)
 	}
 	return admitted, a, err
 }

@@ -92,6 +92,10 @@ func TestBursts(t *testing.T) {
 			dict := g.Dict("steps")
 			return g.Transact(ctx, PutEntry(dict, key, long), AddToEntry[int](dict, "count", 1, nil))
 		}},
+		{"steps on two nodes", "steps prepare-steps prepare decide resolve", func(key string, offset uint64) error { // distinct keys share a block
+			const words = 32 << 20
+			return g.Transact(ctx, PutEntry(g.Dict("small"), key, 1), Add(words+8*offset, 1, nil), Add(64<<20+words+8*offset, 1, nil))
+		}},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

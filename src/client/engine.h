@@ -7,7 +7,7 @@
  *      run                                  the loop that drives a queue
  *      single_step_role                     transactions of one step, as long as nothing unusual happens
  *      txn_run txn_attempt txn_execute      transactions
- *      sessions txn_queueing                what they wait for
+ *      sessions txn_throttle                what they wait for
  *      failover_probe  receive              responses
  *      submit window  plan multi query      how operations begin or wait for that, and are split by node
  *      op                                   how they end

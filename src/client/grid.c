@@ -67,7 +67,7 @@ static struct mcomp *allocate_handle(void)
     clock_cond_init(&made->calls.released);
     clock_cond_init(&made->long_polls.released);
     pthread_mutex_init(&made->lock, NULL);
-    pthread_mutex_init(&made->turns.lock, NULL);
+    pthread_mutex_init(&made->throttles.lock, NULL);
     return made;
 }
 
@@ -153,8 +153,7 @@ void mcomp_close(struct mcomp *grid)
     locator_close(grid->locator);
     receive_buffers_close(grid);
     direct_reads_close(grid->local);
-    MC_ASSERT(!grid->turns.first);
-    pthread_mutex_destroy(&grid->turns.lock);
+    txn_throttles_destroy(&grid->throttles);
     address_cache_close(grid->address_cache);
     if (!grid->impersonation)
         tls_context_close(grid->security);

@@ -8,7 +8,7 @@
 
 #include "base/lock_guard.h"
 #include "client/split.h"
-#include "client/txn/txn_queueing.h"
+#include "client/txn/txn_throttle.h"
 #include "config/config.h"
 #include "mcomp.h"
 
@@ -71,7 +71,7 @@ struct mcomp {
     /* Called for responses to Hello and to reads. */
     enum mcomp_status (*on_discovery_response)(const struct conn *conn, const struct wire_response *response,
                                                struct err *err);
-    struct txn_queueing turns;                /* serializes this handle's conflicting transactions */
+    struct txn_throttles throttles;           /* limit this handle's conflicting transactions */
     _Atomic(struct lock_dispatcher *) locker; /* owned; NULL until the first lock is taken */
     _Atomic(struct receive_buffers *) receive_buffers[RECEIVE_BUFFER_SETS]; /* owned; per CPU, NULL until first used */
 

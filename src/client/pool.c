@@ -74,7 +74,7 @@ void pool_release(struct mcomp_queue *queue)
     struct mcomp *grid = queue->grid;
     if (queue->internal > 0)
         /* the queue may now be idle for a long time, so it must not block other transactions */
-        attempts_release_lines(queue);
+        attempts_release_tickets(queue);
     LOCK_GUARD(&grid->lock);
     queue->next_idle = grid->idle;
     grid->idle = queue;

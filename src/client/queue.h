@@ -35,12 +35,12 @@ void transact_open(struct mcomp_queue *queue);
 /** Abandons all attempts and sessions, and frees their memory. No transaction may be running. */
 void transact_close(struct mcomp_queue *queue);
 
-/** Call when the queue is woken: resumes the transactions that no longer wait for conflicting ones (txn_queueing.h). */
+/** Call when the queue is woken: resumes the transactions that have been granted a slot (txn_throttle.h). */
 void transact_resume_unblocked(struct mcomp_queue *queue);
 
 /** Unblocks the transactions that are queued behind attempts whose commit or abort has been sent, because this queue
  *  may not run for a while. */
-void attempts_release_lines(struct mcomp_queue *queue);
+void attempts_release_tickets(struct mcomp_queue *queue);
 
 /** Call when no caller waits for the transaction attempts any more. The next run of the queue then resolves their
  *  outcome immediately. */

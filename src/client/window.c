@@ -80,9 +80,7 @@ static enum call_class classify(const struct submission *call)
 static struct window *find_multi_node_window(struct mcomp_queue *queue, const struct submission *call)
 {
     struct window *window, *idle = NULL;
-    uint64_t nodes_hash = 0;
-    for (uint32_t i = 0; i < count_nodes(call); i++)
-        nodes_hash = nodes_hash * (GRID_NODES_MAX + 1) + node_at(queue, call, i) + 1;
+    uint64_t nodes_hash = txn_hash_nodes(call->txn);
     SLIST_FOREACH(window, &queue->multi_node_windows, multi_node_link)
     {
         if (window->nodes_hash == nodes_hash)

@@ -180,7 +180,8 @@ export class Grid extends EventEmitter {
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
             segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
             windows: new Windows((ms) => this.context.calls.all().forEach((call) => call.postpone(ms))),
-            turns: new LineLocks(), nodes, strictValues: Boolean(strictValues ?? true), protectStructures: Boolean(protectStructures ?? true),
+            turns: new LineLocks(), throttles: new Map(), nodes,
+            strictValues: Boolean(strictValues ?? true), protectStructures: Boolean(protectStructures ?? true),
             strictNames: Boolean(strictNames ?? true),
             get size() {
                 return nodes.addressLimit;

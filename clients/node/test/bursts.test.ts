@@ -56,6 +56,18 @@ const KINDS: Record<string, [number, (grid: Grid, name: string) => BurstCall | P
     log: [0.1, (grid, name) => on(grid.log(name, {size: 1 << 20}), (log, i) => log.append(i))],
     limiter: [1, (grid, name) => on(grid.limiter(name, 5), (limiter, i) => limiter.allow(`${i}`))],
     steps: [2, (grid, name) => on(grid.dict(name), (d, i) => grid.transaction().set(d, `${i}`, VALUE).commit())],
+    "steps on two nodes": [
+        5,
+        (grid, name) =>
+            on(grid.dict(name), (d, i) =>
+                grid
+                    .transaction()
+                    .set(d, `${i}`, i)
+                    .add(WORDS + 64 * i, 1)
+                    .add(NODE_BYTES + WORDS + 64 * i, 1)
+                    .commit(),
+            ),
+    ],
     "region read": [
         1,
         async (grid, name) => on(await grid.createRegion(name, {length: 64 * COUNT}), (r, i) => r.read(64 * i, 64)),
@@ -119,6 +131,20 @@ test("bursts", (context) =>
         await run("transactions on the same words keep their order", async (grid) => {
             const found = await burst(() => transfer(grid, -64));
             found.forEach((result, i) => assert.equal(result.committed && result.befores[1], BigInt(i)));
+        });
+
+        await run("transactions on the same key keep their order among conflicts", async (grid) => {
+            const entries = grid.dict("ordered");
+            await entries.set("count", 0);
+            const found = await burst((i) =>
+                grid
+                    .transaction()
+                    .add(entries, i % 4 ? `${i}` : "count")
+                    .add(WORDS + 64 * i, 1)
+                    .add(NODE_BYTES + WORDS + 64 * i, 1)
+                    .commit(),
+            );
+            found.forEach((result, i) => assert.equal(result.committed && result.steps?.[0], i % 4 ? 1 : i / 4 + 1));
         });
 
         await run("transactions without steps do not overtake those with steps", async (grid) => {

@@ -51,6 +51,10 @@ def transfer(grid, offset):
     return grid.transaction().add(WORDS + offset, -1).add(NODE_BYTES + WORDS + offset, 1).commit()
 
 
+def add_on_two_nodes(grid, entries, key, i):
+    return grid.transaction().add(entries, key).add(WORDS + 64 * i, 1).add(NODE_BYTES + WORDS + 64 * i, 1).commit()
+
+
 def create_table(grid, name):
     return grid.create_region(name, dtype="i8", shape=(COUNT, 8))
 
@@ -159,6 +163,31 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
         grid = await self.open()
         found = await asyncio.gather(*(transfer(grid, -64) for _ in range(COUNT)))
         self.assertEqual([one.adds[1] for one in found], list(range(COUNT)))
+
+    def count_requests(self):
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+            return sum(stats.count.count for node in range(2) for stats in grid.stats(node))
+
+    async def test_transactions_on_one_block_are_throttled_and_keep_their_order(self):
+        grid = await self.open()
+        entries = grid.dict("small")
+        await entries.put("count", 0)
+        before = self.count_requests()
+        found = await asyncio.gather(
+            *(add_on_two_nodes(grid, entries, str(i) if i % 4 else "count", i) for i in range(COUNT))
+        )
+        self.assertLess(self.count_requests() - before, 6 * COUNT)
+        self.assertEqual([one.steps[0] for one in found[::4]], list(range(1, COUNT // 4 + 1)))
+        self.assertEqual(grid._driver.engine.turns._throttles, {})
+
+    def test_threads_on_one_block_are_throttled(self):
+        with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid, ThreadPoolExecutor(THREADS) as pool:
+            entries = grid.dict("threaded")
+            entries.put("count", 0)
+            before = self.count_requests()
+            list(pool.map(lambda i: add_on_two_nodes(grid, entries, str(i), i), range(COUNT)))
+            self.assertLess(self.count_requests() - before, 7 * COUNT)
+            self.assertEqual(grid._turns._throttles, {})
 
     async def test_transactions_without_steps_do_not_overtake_those_with_steps(self):
         grid = await self.open()

@@ -64,6 +64,15 @@ static inline struct txn_item *share_items(struct txn_share *share)
     return share->more ? share->more : share->few;
 }
 
+/** Returns a hash of the set of nodes that the transaction uses. */
+static inline uint64_t txn_hash_nodes(const struct mcomp_txn *txn)
+{
+    uint64_t hash = 0;
+    for (uint32_t i = 0; i < txn->share_count; i++)
+        hash = hash * (GRID_NODES_MAX + 1) + txn->shares[i].node + 1;
+    return hash;
+}
+
 /** An empty transaction in memory of the caller, to be given back with txn_clear(). */
 void txn_init(struct mcomp_txn *txn, struct mcomp *grid);
 void txn_clear(struct mcomp_txn *txn);

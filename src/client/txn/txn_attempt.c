@@ -62,7 +62,7 @@ static struct txn_attempt *new_attempt(struct txn_run *run)
     }
     attempt->op = op;
     attempt->run = run;
-    attempt->turn = NULL;
+    attempt->ticket = NULL;
     op->attempt = attempt;
     for (uint32_t i = 0; i < attempt->count; i++)
         attempt->participants[i].conn = queue->conns[txn->shares[i].node];
@@ -110,12 +110,11 @@ bool attempt_adopt(struct txn_run *run, struct piece *piece)
     return true;
 }
 
-static void end_turn(struct txn_attempt *attempt)
+static void release_ticket(struct txn_attempt *attempt)
 {
-    struct mcomp_queue *queue = attempt->op->queue;
-    if (attempt->turn)
-        turn_end(&queue->grid->turns, attempt->turn, queue);
-    attempt->turn = NULL;
+    if (attempt->ticket)
+        txn_throttle_leave(&attempt->op->queue->grid->throttles, attempt->ticket);
+    attempt->ticket = NULL;
 }
 
 static void end_attempt(struct txn_attempt *attempt, bool finished)
@@ -124,13 +123,12 @@ static void end_attempt(struct txn_attempt *attempt, bool finished)
     MC_ASSERT(!attempt->run);
     queue->orphans--;
     TRACE(queue, "transaction: %s", finished ? "all nodes are through with it" : "left to the nodes");
-    end_turn(attempt);
+    release_ticket(attempt);
     op_end_internal(attempt->op);
-    for (uint32_t i = 0; i < attempt->count; i++) {
+    for (uint32_t i = 0; i < attempt->count; i++)
         lane_release(attempt->participants[i].lane, finished);
-        if (finished)
-            transact_lane_free(attempt->participants[i].conn);
-    }
+    for (uint32_t i = 0; finished && i < attempt->count; i++) /* Only now can a run on the same nodes start. */
+        transact_lane_free(attempt->participants[i].conn);
     give_attempt(queue, attempt);
 }
 
@@ -146,11 +144,11 @@ static struct txn_attempt *next_attempt(const struct mcomp_queue *queue, size_t 
     return NULL;
 }
 
-void attempts_release_lines(struct mcomp_queue *queue)
+void attempts_release_tickets(struct mcomp_queue *queue)
 {
     struct txn_attempt *attempt;
-    for (size_t i = 0; queue->wake_fd >= 0 && (attempt = next_attempt(queue, &i));)
-        end_turn(attempt);
+    for (size_t i = 0; (attempt = next_attempt(queue, &i));)
+        release_ticket(attempt);
 }
 
 void attempt_expedite(struct txn_attempt *attempt)

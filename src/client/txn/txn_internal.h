@@ -10,7 +10,7 @@
  *                                                        |
  *                    attempt (op without a callback, its pieces) --outcome--> the run ends --> ... --finished--> freed
  *
- *  After conflicts with other transactions of the same handle, a run first queues for its turn (txn_queueing.h).
+ *  A run on several nodes first acquires a slot in their throttle (txn_throttle.h).
  *
  *  A single-node transaction nearly always takes one request and one response, which the run handles itself
  *  (txn_execute.c). It becomes an attempt only if something goes wrong. */
@@ -22,7 +22,7 @@
 #include "client/queue.h"
 #include "client/txn/sessions.h"
 #include "client/txn/txn.h"
-#include "client/txn/txn_queueing.h"
+#include "client/txn/txn_throttle.h"
 #include "core/txn/coordinator.h"
 
 #define ATTEMPT_INLINE 2u /* participants stored inline, without an allocation */
@@ -39,8 +39,8 @@ struct attempt_participant {
 struct txn_attempt {
     struct txn_attempt *next_free;
     struct op *op;
-    struct txn_run *run;   /* NULL once the user has the result */
-    struct txn_turn *turn; /* position in the conflict queue, owned once the run has handed it over; or NULL */
+    struct txn_run *run;       /* NULL once the user has the result */
+    struct txn_ticket *ticket; /* slot in the throttle, owned once the run has handed it over; or NULL */
     struct coordinator coordinator;
     /* this and `participants` have `count` elements; owned unless they point to the inline arrays */
     struct coordinator_part *part;
@@ -63,11 +63,12 @@ struct txn_run {
     };
     struct window *window; /* where the run counts, or NULL */
     uint64_t deadline_ns;  /* the user's deadline */
-    /* end of the backoff; in RUN_QUEUED, when to stop waiting if the conflict queue has not advanced */
+    /* end of the backoff; in RUN_QUEUED, when to stop waiting if the throttle has not advanced */
     uint64_t pause_ns;
-    struct txn_turn *turn; /* owned; position in the conflict queue, or NULL if the run need not queue */
-    uint64_t turns_ended;  /* value of txn_queueing.ended at the last check, in state RUN_QUEUED */
+    struct txn_ticket *ticket; /* owned; slot or position in the throttle, or NULL */
+    uint64_t releases_seen;    /* value of txn_throttle.releases at the last check, in state RUN_QUEUED */
     uint32_t attempts;
+    uint8_t conflicts;        /* attempts that met a lock while the run had a slot in the throttle */
     uint8_t state;            /* enum run_state */
     bool refused;             /* a node rejected the transaction permanently */
     bool has_error;           /* `error` and `error_node` hold the last failure, or a node's rejection */

@@ -92,7 +92,7 @@ void run_extend_deadline(struct txn_run *run, uint64_t progress_ns)
     txn_set_deadline(run->txn, run->deadline_ns);
 }
 
-/** Restarts the default timeout of a run that waits for its first lane or for its turn, if another call has succeeded. */
+/** Restarts the default timeout of a run that waits for its first lane or in its throttle, if another call has succeeded. */
 static void extend_deadline(struct txn_run *run)
 {
     if (run->window && (run->attempts == 0 || run->state == RUN_QUEUED))
@@ -190,7 +190,7 @@ void transact_resume_unblocked(struct mcomp_queue *queue)
 {
     struct op *op;
     for (size_t i = 0; (op = op_at(queue, i)); i++) {
-        if (op->used && op->role == &role_run && op->run->state == RUN_QUEUED && atomic_load_explicit(&op->run->turn->granted, memory_order_acquire))
+        if (op->used && op->role == &role_run && op->run->state == RUN_QUEUED && atomic_load_explicit(&op->run->ticket->is_granted, memory_order_acquire))
             op_set_deadline(op, 0);
     }
 }
@@ -217,34 +217,42 @@ void transact_interrupt(struct mcomp_queue *queue)
     attempts_expedite(queue);
 }
 
-/** False: it waits until those of the handle that touch the same words are through. */
-static bool may_go(struct txn_run *run)
+static void leave_throttle(struct txn_run *run)
+{
+    if (run->ticket)
+        txn_throttle_leave(&run->op->queue->grid->throttles, run->ticket);
+    run->ticket = NULL;
+}
+
+/** Returns true if a multi-node run may make an attempt. Otherwise it waits for a slot in its throttle. */
+static bool pass_throttle(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
-    struct txn_queueing *turns = &queue->grid->turns;
-    if (!run->turn && txn_queueing_is_active(turns, queue->now_ns) && run->txn->attempts == 0)
-        run->turn = turn_enqueue(turns, run->txn, run->op);
-    if (!run->turn || atomic_load_explicit(&run->turn->granted, memory_order_acquire))
+    struct txn_throttles *throttles = &queue->grid->throttles;
+    bool is_new = !run->ticket;
+    if (is_new && run->txn->attempts == 0 && run->conflicts < THROTTLE_CONFLICTS_MAX)
+        run->ticket = txn_throttle_enter(throttles, run->txn, run->op, run->attempts > 0);
+    if (!run->ticket || atomic_load_explicit(&run->ticket->is_granted, memory_order_acquire))
         return true;
-    uint64_t ended = atomic_load_explicit(&turns->ended, memory_order_relaxed);
-    if (run->state != RUN_QUEUED || ended != run->turns_ended) {
-        run->turns_ended = ended;
-        run->pause_ns = queue->now_ns + TURNS_STALL_NS;
+    uint64_t releases = atomic_load_explicit(&run->ticket->throttle->releases, memory_order_relaxed);
+    if (is_new || releases != run->releases_seen) {
+        run->releases_seen = releases;
+        run->pause_ns = queue->now_ns + THROTTLE_STALL_NS;
     } else if (queue->now_ns >= run->pause_ns) {
-        turn_force(turns, run->turn);
+        txn_throttle_force(throttles, run->ticket);
         return true;
     }
     run->state = RUN_QUEUED;
     run->reason = LANE_BUSY; /* should its time be over first */
-    TRACE(queue, "transaction: waits for earlier ones on the same bytes");
-    op_set_timer(run->op, earlier(run->pause_ns, run->deadline_ns));
+    TRACE(queue, "transaction: waits for earlier ones on the same nodes");
+    op_set_deadline(run->op, earlier(run->pause_ns, run->deadline_ns));
     return false;
 }
 
 static void try(struct txn_run *run)
 {
     struct mcomp_queue *queue = run->op->queue;
-    if (run->txn->share_count > 1 && !may_go(run))
+    if (run->txn->share_count > 1 && !pass_throttle(run))
         return;
     if (!has_lanes(queue, run)) {
         run->pause_ns = retry_ns(queue, run);
@@ -301,10 +309,15 @@ static void lanes_came(struct conn *conn)
 void transact_lane_free(struct conn *conn)
 {
     struct mcomp_queue *queue = conn->queue;
+    const struct window *blocked = NULL; /* Its runs all need a node that has no lane. */
     for (struct txn_run *run = TAILQ_FIRST(&queue->waiting), *next; run && conn->waiting_runs > 0; run = next) {
         next = TAILQ_NEXT(run, waiting);
-        if (uses(run, conn->node) && try_waiting(queue, run))
+        if ((blocked && run->window == blocked) || run->refused || !uses(run, conn->node))
+            continue;
+        if (try_waiting(queue, run))
             return;
+        if (run->state == RUN_WAITING_FOR_LANES)
+            blocked = run->window;
     }
 }
 
@@ -368,7 +381,8 @@ static void init_run(struct txn_run *run, struct op *op, uint64_t deadline_ns)
     run->attempts = 0;
     run->refused = run->has_error = false;
     run->state = RUN_BACKING_OFF;
-    run->turn = NULL;
+    run->ticket = NULL;
+    run->conflicts = 0;
     run->reason = LANE_REASON_NONE; /* its time may be over before the first attempt */
     run->aborting_node = MCOMP_NO_NODE;
 }
@@ -486,8 +500,7 @@ static void finish(struct txn_run *run, enum mcomp_txn_outcome outcome)
 {
     struct op *op = run->op;
     struct mcomp_txn *txn = run->txn;
-    if (run->turn)
-        turn_end(&op->queue->grid->turns, run->turn, op->queue);
+    leave_throttle(run);
     if (run->window) {
         run->window->calls--;
         if (outcome == MCOMP_TXN_COMMITTED || outcome == MCOMP_TXN_COMPARE_FAILED)
@@ -548,9 +561,10 @@ void run_detach(struct txn_run *run, struct txn_attempt *attempt)
     if (run->outcome == COORDINATOR_COMMITTED)
         find_lost_answer(run, attempt);
     run->attempt = NULL;
-    if (run->outcome != COORDINATOR_ABORTED) { /* the nodes have not done with it yet */
-        attempt->turn = run->turn;
-        run->turn = NULL;
+    bool succeeded = run->outcome == COORDINATOR_COMMITTED || (run->outcome == COORDINATOR_ABORTED && run->reason == LANE_COMPARE);
+    if (run->ticket && succeeded && txn_throttle_record_success(&run->op->queue->grid->throttles, run->ticket)) {
+        attempt->ticket = run->ticket;
+        run->ticket = NULL;
     }
     attempt_detach(attempt);
 }
@@ -645,8 +659,11 @@ void run_conclude(struct txn_run *run)
         give_up(run);
         return;
     }
-    if (run->reason == LANE_BUSY && txn->share_count > 1)
-        txn_queueing_record_conflict(&run->op->queue->grid->turns, txn, run->aborting_node, now_ns);
+    if (run->reason == LANE_BUSY && run->ticket) {
+        bool is_overfull = txn_throttle_record_conflict(&run->op->queue->grid->throttles, run->ticket);
+        if (++run->conflicts == THROTTLE_CONFLICTS_MAX || is_overfull)
+            leave_throttle(run);
+    }
     pause_run(run);
 }
 

@@ -1,13 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-// Puts entries with Promise.allSettled(). test/bench/bursts describes the input and output.
+// Runs puts and transactions with Promise.allSettled(). test/bench/bursts describes the input and output.
 import {createRequire} from "node:module";
 import {createInterface} from "node:readline";
 
 const grid = await createRequire(import.meta.url)(process.env.MCOMP_CLIENT).Grid.open();
 for await (const line of createInterface({input: process.stdin})) {
-    const [name, count] = line.split(" "),
-        entries = grid.dict(name);
-    const results = await Promise.allSettled(Array.from({length: Number(count)}, (_, i) => entries.set(`user${i}`, i)));
+    const [kind, count, ...names] = line.split(" "),
+        [first, second] = names.map((name) => grid.dict(name)),
+        calls = [];
+    for (let i = 0; i < Number(count); i++) {
+        const key = `user${i}`;
+        calls.push(
+            kind === "puts" ? first.set(key, i) : grid.transaction().set(first, key, i).set(second, key, i).commit(),
+        );
+        if (kind === "loop") await calls[i];
+    }
+    const results = await Promise.allSettled(calls);
     const errors = results.filter(({status}) => status === "rejected");
     console.log(`${errors.length} ${errors[0]?.reason.message ?? ""}`);
 }

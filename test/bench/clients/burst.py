@@ -1,18 +1,31 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Puts entries with asyncio.gather(). test/bench/bursts describes the input and output."""
+"""Runs puts and transactions with asyncio.gather(). test/bench/bursts describes the input and output."""
 
 import asyncio
 import sys
+from collections.abc import Awaitable, Iterator
 
 import mcomp
 
 
+def generate_calls(grid: mcomp.aio.Grid, kind: str, count: int, names: list[str]) -> Iterator[Awaitable[object]]:
+    first, second = map(grid.dict, names)
+    for i in range(count):
+        key = f"user{i}"
+        yield (
+            first.put(key, i) if kind == "puts" else grid.transaction().put(first, key, i).put(second, key, i).commit()
+        )
+
+
 async def main() -> None:
     async with mcomp.aio.Grid() as grid:
-        for name, count in map(str.split, sys.stdin):
-            entries = grid.dict(name)
-            puts = (entries.put(f"user{i}", i) for i in range(int(count)))
-            errors = [found for found in await asyncio.gather(*puts, return_exceptions=True) if found is not True]
+        for kind, count, *names in map(str.split, sys.stdin):
+            calls = generate_calls(grid, kind, int(count), names)
+            if kind == "loop":
+                results = [await call for call in calls]
+            else:
+                results = await asyncio.gather(*calls, return_exceptions=True)
+            errors = [result for result in results if isinstance(result, BaseException)]
             print(len(errors), *errors[:1], flush=True)
 
 

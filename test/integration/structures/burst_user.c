@@ -137,6 +137,17 @@ static enum mcomp_status submit_steps(struct call *call)
     return mcomp_queue_txn(queue, call->txn, THEN);
 }
 
+/** Changes both nodes, and puts a key into a small dictionary. The keys are distinct, but share the blocks that are
+ * locked. */
+static enum mcomp_status submit_two_node_steps(struct call *call)
+{
+    EXPECT(MCOMP_OK, mcomp_txn_begin(grid, &call->txn, &error));
+    EXPECT(MCOMP_OK, mcomp_txn_dict_put(call->txn, dict, KEY, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, &error));
+    for (uint32_t node = 0; node < 2; node++)
+        EXPECT(MCOMP_OK, mcomp_txn_add(call->txn, address_on(node) + 8 * call->index, 1, NULL, &error));
+    return mcomp_queue_txn(queue, call->txn, THEN);
+}
+
 static const struct burst {
     const char *name;
     enum mcomp_status (*submit)(struct call *call);
@@ -161,6 +172,7 @@ static const struct burst {
     {"add", submit_add, NULL, 1, false},
     {"transfer", submit_transfer, NULL, 8, false},
     {"steps", submit_steps, "steps", 1, true},
+    {"steps on two nodes", submit_two_node_steps, "small", 6, true},
 };
 
 static uint64_t count_requests(void)

@@ -15,6 +15,7 @@ import type {NodeTable} from "../conn/endpoints.js";
 import type {Identity} from "../conn/tls.js";
 import type {Shape} from "./split.js";
 import type {LineLocks} from "../txn/line_locks.js";
+import type {Throttle} from "../txn/throttle.js";
 
 export interface Context extends Shape {
     readonly config: GridConfig;
@@ -46,6 +47,8 @@ export interface Context extends Shape {
     readonly attempts: List<Attempt>;
     /** Of transactions on the same words. */
     readonly turns: LineLocks;
+    /** The key lists the throttle's nodes. */
+    readonly throttles: Map<string, Throttle>;
     /** The near caches by region name, least recently opened first. Created on first use. */
     nearCaches?: Map<string, NearCache>;
     /** Where the processes of each node are. */

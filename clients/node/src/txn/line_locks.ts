@@ -29,10 +29,12 @@ export class LockRequest {
     advancedAt = -Infinity;
     timer: NodeJS.Timeout | undefined;
 
-    /** `onGranted` is called when all lines are locked. */
+    /** `onGranted` is called when all lines are locked. The locks expire HOLD_MAX_MS after that, or after the time that
+     *  `getProgressTime` returns, whichever is later. */
     constructor(
         shares: readonly Share[],
         readonly onGranted: () => unknown,
+        readonly getProgressTime = () => -Infinity,
     ) {
         for (const {compares, reads, writes, adds, touched} of shares) {
             for (const part of [...writes, ...adds, ...touched]) this.addClaims(part, false);
@@ -107,11 +109,19 @@ export class LineLocks {
         for (const request of this.ready) {
             // callbacks may append to the array
             if (request.isReleased) continue;
-            request.timer = callAt(now() + HOLD_MAX_MS, () => this.release(request)).unref();
+            this.expireAfter(request, now());
             request.onGranted();
         }
         this.ready.length = 0;
         this.isRunningReady = false;
+    }
+
+    private expireAfter(request: LockRequest, since: number): void {
+        request.timer = callAt(since + HOLD_MAX_MS, () => {
+            const progressAt = request.getProgressTime();
+            if (progressAt > since) this.expireAfter(request, progressAt);
+            else this.release(request);
+        }).unref();
     }
 
     /** Returns when a request ahead of this waiting one last succeeded. */

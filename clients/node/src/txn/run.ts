@@ -10,6 +10,7 @@ import {FastPath, type FastPathUser} from "./fastpath.js";
 import type {Work} from "./plan.js";
 import type {Lane, LaneWaiter, SessionPool} from "../conn/sessions.js";
 import {HOLD_MAX_MS, LockRequest} from "./line_locks.js";
+import {Ticket} from "./throttle.js";
 
 const WAIT_MAX = 60000; // ms: at a node
 const PAUSE = 1, PAUSE_LAST = 100; // ms: between attempts
@@ -41,6 +42,8 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     private pause: NodeJS.Timeout | undefined;
     private waitsAt: SessionPool | undefined;
     private place: LockRequest | undefined;
+    private ticket: Ticket | undefined; // only with steps on several nodes
+    private dequeuedAt = -Infinity; // when the ticket last got a slot after a wait
     private why: Why | undefined;
     private refused = false;
 
@@ -119,14 +122,21 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         const pools = this.plan.shares.map((share) => this.context.conn(share.node).sessions);
         this.waitsAt = pools.filter((pool) => !pool.hasLane())[0]; // asks all, so that sessions are opened at all nodes at once
         if (this.waitsAt) {
-            this.leaveTurn(); // who waits for a node is in nobody's way
+            if (this.context.conn(this.waitsAt.node).state !== "ready")
+                this.leaveTurn(); // who waits for a node is in nobody's way
             this.waitsAt.wait(this);
             return;
         }
         if (this.plan.shares.length > 1 && !this.place) {
-            this.place = new LockRequest(this.plan.shares, () => this.isUnderWay() && this.onTurn());
+            this.place = new LockRequest(this.plan.shares, () => this.isUnderWay() && this.onTurn(),
+                () => this.ticket?.isWaiting ? this.ticket.advancedAt : this.dequeuedAt);
             this.context.turns.acquire(this.place);
             return;
+        }
+        if (this.plan.shares.length > 1 && this.plan.request === "executeSteps") {
+            this.ticket ??= new Ticket(this.context.throttles, pools.map(({node}) => node).sort().join(), () => this.onSlot());
+            if (!this.ticket.enter())
+                return;
         }
         this.attempts++;
         this.plan.forget();
@@ -136,6 +146,15 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
 
     private onTurn(): void {
         this.restartTimeout(this.place!.advancedAt);
+        this.wakeBy(this.deadline);
+        this.try();
+    }
+
+    private onSlot(): void {
+        const {windows} = this.context, {advancedAt} = this.ticket!;
+        this.dequeuedAt = now();
+        windows.succeededAt = Math.max(windows.succeededAt, advancedAt);
+        this.restartTimeout(advancedAt);
         this.wakeBy(this.deadline);
         this.try();
     }
@@ -184,7 +203,10 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         } else if (this.refused || this.attempts >= this.attemptsMax || now() >= this.deadline) {
             this.giveUp();
         } else {
-            this.pause = callAt(now() + backoff(this.attempts, PAUSE, this.place ? PAUSE_IN_TURN : PAUSE_LAST), () => this.isUnderWay() && this.try());
+            if (reason === Reason.BUSY)
+                this.ticket?.recordConflict();
+            const longest = this.place && !this.ticket?.isExempt ? PAUSE_IN_TURN : PAUSE_LAST;
+            this.pause = callAt(now() + backoff(this.attempts, PAUSE, longest), () => this.isUnderWay() && this.try());
         }
     }
 
@@ -209,8 +231,8 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
         } else if (this.waitsAt) {
             this.blame(this.waitsAt.explainWaiting(this.timeoutMs), this.waitsAt.node, false);
             this.failWith("notDone");
-        } else if (this.place && this.place.pendingLines > 0) {
-            if (this.keepsWaiting(this.context.turns.advancedAt(this.place)))
+        } else if (this.place && (this.place.pendingLines > 0 || this.ticket?.isWaiting)) {
+            if (this.keepsWaiting(this.ticket?.isWaiting ? this.ticket.advancedAt : this.context.turns.advancedAt(this.place)))
                 return;
             this.why = {status: "ABORTED", text: `timed out after ${this.timeoutMs} ms waiting for earlier transactions of this client on the same bytes; `
                 + "nothing was changed"};
@@ -236,6 +258,7 @@ export class Run extends Call<boolean> implements FastPathUser, LaneWaiter {
     private leaveTurn(succeeded = false): void {
         const {place} = this;
         this.place = undefined;
+        this.ticket?.leave(succeeded);
         if (place)
             this.context.turns.release(place, succeeded);
     }

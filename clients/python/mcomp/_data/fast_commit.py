@@ -65,6 +65,8 @@ class FastCommit:
                 op.done, op.value = True, plan
                 return op
             plan.fast_attempts += 1
+            if plan.turn is not None:
+                engine.turns.record_conflict(plan.turn, False)
             self._back_off(min(engine.now + pause(plan.fast_attempts, engine.random.random()), until))
             if engine.now >= until or not self._find_sessions(plan):
                 break

@@ -171,6 +171,9 @@ class StepsPlan(Plan):
             for _, step, location in share.steps:
                 yield location.address + zlib.crc32(step.key) % location.length, 1, True
 
+    def get_throttle_key(self) -> tuple[int, ...]:
+        return tuple(share.node for share in self.shares)
+
     def refused(self) -> Error:
         for share in self.shares:
             refused = cast(StepsShare, share).refused

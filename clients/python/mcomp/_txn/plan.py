@@ -81,6 +81,10 @@ class Plan:
         self.takes_turns = len(shares) > 1
         self.shares = [shares[node] for node in sorted(shares)] if self.takes_turns else [*shares.values()]
 
+    def get_throttle_key(self) -> tuple[int, ...]:
+        """Returns the nodes whose throttle the transaction must pass, or none if line locks prevent all its conflicts."""
+        return ()
+
     def wait(self, seconds: float) -> None:
         """Let the node wait until all compares succeed. Raises InvalidArgument, ValueError."""
         if not seconds >= 0:

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Burst puts entries with one goroutine each. test/bench/bursts describes the input and output.
+// Burst runs puts and transactions with one goroutine each. test/bench/bursts describes the input and output.
 package main
 
 import (
@@ -13,10 +13,22 @@ import (
 	mcomp "mcomp.internal/mcomp.git/clients/go"
 )
 
-func putAll(dict *mcomp.Dict, count int) (failures int, first string) {
+func runCalls(grid *mcomp.Grid, kind string, count int, a, b *mcomp.Dict) (failures int, first string) {
 	results := make(chan error, count)
+	call := func(i int) {
+		ctx, key := context.Background(), "user"+strconv.Itoa(i)
+		if kind == "puts" {
+			results <- a.Put(ctx, key, i)
+		} else {
+			results <- grid.Transact(ctx, mcomp.PutEntry(a, key, i), mcomp.PutEntry(b, key, i))
+		}
+	}
 	for i := range count {
-		go func() { results <- dict.Put(context.Background(), "user"+strconv.Itoa(i), i) }()
+		if kind == "loop" {
+			call(i)
+		} else {
+			go call(i)
+		}
 	}
 	for range count {
 		if err := <-results; err != nil {
@@ -40,11 +52,11 @@ func main() {
 	}
 	defer grid.Close()
 	for {
-		var name string
+		var kind, first, second string
 		var count int
-		if _, err := fmt.Scan(&name, &count); err != nil {
+		if _, err := fmt.Scan(&kind, &count, &first, &second); err != nil {
 			return
 		}
-		fmt.Println(putAll(grid.Dict(name), count))
+		fmt.Println(runCalls(grid, kind, count, grid.Dict(first), grid.Dict(second)))
 	}
 }
