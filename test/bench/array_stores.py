@@ -21,6 +21,7 @@ import numpy as np
 import redis
 
 import measure
+from lib import grid as grids
 from lib.grid import Grid
 from lib.replicated import ReplicatedGrid
 
@@ -174,6 +175,14 @@ class McompOverTcp(Mcomp):
     IS_LOCAL = "no"
 
 
+class JournaledMcomp(Mcomp):
+    """The same with a journal, as from `mcomp init`."""
+
+    @classmethod
+    def create_grid(cls) -> Grid:
+        return grids.JournaledGrid(**cls.GRID_OPTIONS)
+
+
 class JournaledGrid(ReplicatedGrid):
     def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
         journal = 'journal = "always"\njournal_directory = "journal"\n'
@@ -320,6 +329,7 @@ class Redis(Store):
 STORES: dict[str, type[Store]] = {
     "mcomp": Mcomp,
     "mcomp, TCP": McompOverTcp,
+    "mcomp, journal": JournaledMcomp,
     "mcomp, durable": DurableMcomp,
     "Ray": Ray,
     "Redis": Redis,

@@ -18,7 +18,7 @@ from stores import DISK, PROGRAMS, GridStore, Store, build_of_checkout, count_ke
 from tables import Rounds, Row
 from workloads.servers import NEW_GRID_SETTINGS, Result, Server, start_mcomp, start_redis
 
-OURS, NO_LEASE, CLUSTER = "mcomp", "mcomp without leases", "Valkey Cluster"
+OURS, LEASED, CLUSTER = "mcomp", "mcomp with leases", "Valkey Cluster"
 OF_BASELINE = " of the baseline"  # follows the name of a side
 LOSS_MAX = 0.05  # against the baseline
 SIZES = {"100 B": 100, "8 KB": 8000}
@@ -61,13 +61,13 @@ class Bench:
         return self.interleave(sides, warm_up=3) if "JavaScript" in languages else self.interleave(sides)
 
     def create_rows(self, work: str, results: dict[str, Rounds], goal: float | None = None) -> Iterator[Row]:
-        """Yields the rows for each grid in `results`. The goal does not apply without leases."""
+        """Yields the rows for each grid in `results`. If one has read leases, the goal is for that one."""
         peers = {name: rounds for name, rounds in results.items() if name in self.peers}
-        yield Row(work, results[OURS], peers, goal)
+        yield Row(work, results[OURS], peers, None if LEASED in results else goal)
         yield from self.compare_with_baseline(work, results)
-        if NO_LEASE in results:
-            yield Row(f"{work}, without leases", results[NO_LEASE], peers)
-            yield from self.compare_with_baseline(f"{work}, without leases", results, NO_LEASE)
+        if LEASED in results:
+            yield Row(f"{work}, with leases", results[LEASED], peers, goal)
+            yield from self.compare_with_baseline(f"{work}, with leases", results, LEASED)
 
     def compare_with_baseline(self, work: str, results: dict[str, Rounds], name: str = OURS) -> Iterator[Row]:
         if self.baseline:
@@ -88,11 +88,9 @@ class Bench:
     def start_production(self) -> dict[str, Store]:
         return {
             **self.start_grids(self.stack, OURS, is_production=True),
+            **self.start_grids(self.stack, LEASED, is_production=True, read_lease=True),
             **{name: start_peer(self.stack, path, is_production=True) for name, path in self.peers.items()},
         }
-
-    def start_without_leases(self, stack: contextlib.ExitStack) -> dict[str, Store]:
-        return self.start_grids(stack, NO_LEASE, is_production=True, read_lease=False)
 
     def start_plain(self, is_spread: bool = False) -> dict[str, Store]:
         grids = self.start_grids(self.stack, OURS, is_spread=is_spread)
@@ -111,10 +109,7 @@ def measure_production(bench: Bench) -> Iterator[Row]:
     for label, size in SIZES.items():
         get = fill_stores(stores, size)
         for language in PROGRAMS:
-            with contextlib.ExitStack() as stack:  # even an idle grid takes some CPU time from the other rows
-                extra = bench.start_without_leases(stack) if (language, size) == ("C", 100) else {}
-                fill_stores(extra, size)
-                results = bench.compare_calls({**stores, **extra}, [language] * PROCESSES, get)
+            results = bench.compare_calls(stores, [language] * PROCESSES, get)
             yield from bench.create_rows(f"get {label}, {language}", results, 0.85)
 
 
@@ -125,18 +120,17 @@ def measure_network(bench: Bench) -> Iterator[Row]:
         results = bench.compare_calls(sides, list(PROGRAMS), work)
         for language in PROGRAMS:
             for row in bench.create_rows(f"{label}, {language}", results, goal):
-                if (goal and row.work.endswith(language)) or language == "C":
+                if goal or language == "C":
                     row_goal = 1 + LOSS_MAX if "baseline" in row.peers else row.goal
                     yield dataclasses.replace(row, field=f"{language}_p50_ns", goal=row_goal)
 
     bench.stack.enter_context(enter_delayed_network(ONE_WAY_US))
     bench.notes.append(f"A bare TCP round trip takes {measure_round_trip_ns() / 1e3:,.0f} µs on this network.")
     stores = bench.start_production()
-    with contextlib.ExitStack() as stack:
-        sides = {**stores, **bench.start_without_leases(stack)}
-        get = fill_stores(sides, 100)
-        yield from compare("get 100 B", sides, get, 1.15)
-    yield from compare("put 100 B", stores, get._replace(kind="put"))
+    get = fill_stores(stores, 100)
+    yield from compare("get 100 B", stores, get, 1.15)
+    unleased = {name: store for name, store in stores.items() if not name.startswith(LEASED)}
+    yield from compare("put 100 B", unleased, get._replace(kind="put"))
     yield from compare("get 8 KB", stores, fill_stores(stores, 8000), 1.15)
 
 
@@ -156,10 +150,10 @@ def compare_pipelined(
             name: (stack.enter_context(start_redis(name, path, 1, disk, *limit)), None)
             for name, path in bench.peers.items()
         }
-        for name in (OURS, NO_LEASE) if disk else (OURS,):
+        for name in (OURS, LEASED) if disk else (OURS,):
             for side, checkout in bench.list_checkouts(name).items():
                 with build_of_checkout(checkout):
-                    grid = start_mcomp(1, disk, "80MiB", read_lease=bool(disk) and name == OURS, **NEW_GRID_SETTINGS)
+                    grid = start_mcomp(1, disk, "80MiB", read_lease=name == LEASED, **NEW_GRID_SETTINGS)
                     servers[side] = stack.enter_context(grid), checkout
         for server in servers.values():
             measure(*server, fill, bench.seconds / 4)

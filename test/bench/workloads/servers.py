@@ -78,10 +78,10 @@ class Server:
 
 
 class ProductionGrid(ReplicatedGrid):
-    """As from `mcomp init --production --read-lease`: two copies, a journal in `disk`, TLS and read leases."""
+    """As from `mcomp init --production`: two copies, a journal in `disk`, and TLS."""
 
     def __init__(self, disk: str, **options: object) -> None:
-        super().__init__(tls=True, **{"read_lease": True, **options})
+        super().__init__(tls=True, **options)
         self.journal_directory = disk
 
     def config_text(self, name: str | None, segment_size: str | None, **options: str) -> str:
