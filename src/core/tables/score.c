@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/tables/score.h"
 
+#include <float.h>
 #include <math.h>
 #include <stdlib.h>
 
@@ -20,10 +21,21 @@ static ALWAYS_INLINE quad add_across(quad a, quad b, quad c, quad d)
     return (quad){ab[0], ab[1], cd[0], cd[1]} + (quad){ab[2], ab[3], cd[2], cd[3]};
 }
 
-static ALWAYS_INLINE quad invert_norms(quad squares)
+static double inverse_norm(const table_float *vector, uint32_t width)
+{
+    double squares = 0;
+    for (uint32_t i = 0; i < width; i++)
+        squares += (double)vector[i] * (double)vector[i];
+    return squares > 0 ? 1 / sqrt(squares) : 0;
+}
+
+/** Returns the inverse norms of four rows. Their squares may have overflowed, or lost their precision near zero. */
+static ALWAYS_INLINE quad invert_norms(quad squares, const table_float *const row[GROUP], uint32_t width)
 {
     for (size_t i = 0; i < GROUP; i++)
-        squares[i] = squares[i] > 0 ? 1 / sqrtf(squares[i]) : 0;
+        squares[i] = squares[i] >= FLT_MIN / FLT_EPSILON && squares[i] <= FLT_MAX
+                         ? 1 / sqrtf(squares[i])
+                         : (float)fmin(inverse_norm(row[i], width), (double)FLT_MAX);
     return squares;
 }
 
@@ -60,14 +72,6 @@ static uint32_t choose_kernel(struct scorer *scorer)
 #endif
     scorer->kernel = score_portable;
     return 4;
-}
-
-static double inverse_norm(const table_float *query, uint32_t width)
-{
-    double squares = 0;
-    for (uint32_t i = 0; i < width; i++)
-        squares += (double)query[i] * (double)query[i];
-    return squares > 0 ? 1 / sqrt(squares) : 0;
 }
 
 /** Returns zeroed floats that start at a cache line, or NULL. */

@@ -89,7 +89,8 @@ static TARGET uint64_t NAME(score)(struct scorer *scorer, const uint8_t *const *
             for (size_t at = 0; i + ahead < known && at < bytes + LINE_BYTES - 1; at += LINE_BYTES)
                 __builtin_prefetch(rows[i + ahead] + at);
         }
-        const quad factor = scorer->cosine ? invert_norms(NAME(dot)(scorer->width, row, row)) : (quad){1, 1, 1, 1};
+        const quad factor =
+            scorer->cosine ? invert_norms(NAME(dot)(scorer->width, row, row), row, scorer->width) : (quad){1, 1, 1, 1};
         float *scores = scorer->scores + first * scorer->stride;
         hits |= (uint64_t)(scorer->panel ? NAME(score_many)(scorer, row, factor, floor, scores)
                                          : NAME(score_few)(scorer, row, factor, floor, scores))

@@ -91,6 +91,29 @@ class Model(TableCase):
         for one, gradient in sums.items():
             apply_optimizer(table.optimizer, width, model[one], gradient, lr)
 
+    def test_cosine_of_extreme_magnitudes(self) -> None:
+        table, scales = self.create("extreme", 20), np.array([1e-35, 1e-25, 1e-20, 1, 1e20, 1e35, 0])
+        direction = self.draw(20)
+        table[np.arange(7)] = scales[:, None] * direction
+        for count in 1, 9:
+            ids, scores = table.top_k(np.tile(direction, (count, 1)), 7, metric="cosine")
+            assert_allclose(scores, np.tile([1] * 6 + [0], (count, 1)), atol=1e-5)
+            assert_array_equal(ids[:, -1], 6)
+
+    def test_augmented_assignment_loses_no_update(self) -> None:
+        table = self.create("augmented", 2)
+
+        def add(_: int) -> None:
+            for _ in range(50):
+                table[[5, 7, 5]] += [[100, 100], [2, 3], [4, 5]]
+                table[7] -= 1
+
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(add, range(4)))
+        with self.assertRaisesRegex(TypeError, "atomically"):
+            table[5] *= 2
+        assert_array_equal(table[[5, 7]], [[800, 1000], [200, 400]])
+
     def test_random_calls_match_numpy(self) -> None:
         pools = {
             "int64": np.array([*find_colliding_ids(), -(2**63), 2**63 - 1, *range(-700, 700)]),

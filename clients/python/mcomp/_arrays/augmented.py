@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Recognizes augmented assignments. Python executes ``a[i] += 1`` as a read, an addition and a write, so only the
-calling instruction tells it from ``a[i] + 1``. Nothing else in the arrays inspects a caller."""
+calling instruction tells it from ``a[i] + 1``. Nothing else in the arrays or tables inspects a caller."""
 
 from __future__ import annotations
 

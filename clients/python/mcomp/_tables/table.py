@@ -7,6 +7,9 @@ import contextlib
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from typing import Any, TypeVar
 
+import numpy as np
+
+from .._arrays.augmented import is_augmented_assignment
 from .._base.units import Duration
 from .._data.driver import Steps
 from ..errors import Error
@@ -161,10 +164,13 @@ class Table(_TableBase):
         self._run(self._parts.drop(), timeout)
 
     def __getitem__(self, ids: Any) -> Array:
+        if is_augmented_assignment():
+            return _PendingChange(self, _check_index(ids))  # type: ignore[return-value]
         return self.get(_check_index(ids))
 
     def __setitem__(self, ids: Any, rows: Any) -> None:
-        self.put(_check_index(ids), rows)
+        if not isinstance(rows, _PendingChange):
+            self.put(_check_index(ids), rows)
 
     def __delitem__(self, ids: Any) -> None:
         self.remove(_check_index(ids))
@@ -174,6 +180,34 @@ class Table(_TableBase):
 
     def __len__(self) -> int:
         return self.count()
+
+
+class _PendingChange:
+    """Stands for ``table[ids]`` in an augmented assignment, which would otherwise lose concurrent updates."""
+
+    __array_ufunc__ = None
+
+    def __init__(self, table: Table, ids: Any) -> None:
+        self.table, self.ids = table, ids
+
+    def __iadd__(self, values: Any) -> _PendingChange:
+        """As in NumPy, a repeated id counts once, with its last value."""
+        change = Change(self.table._parts, ADD, self.ids, values)
+        assert change.values is not None
+        lasts = len(change.ids) - 1 - np.unique(change.ids.keys[::-1], return_index=True)[1]
+        self.table.add_at(change.ids.flat[lasts], change.values[lasts])
+        return self
+
+    def __isub__(self, values: Any) -> _PendingChange:
+        return self.__iadd__(-reading.convert_floats(values, "the values"))
+
+    def _refuse(self, _value: Any) -> _PendingChange:
+        raise TypeError(
+            "only += and -= change the rows of a table atomically. If no other process changes them, "
+            "write table[ids] = table[ids] * value"
+        )
+
+    __imul__ = __itruediv__ = __ifloordiv__ = __imod__ = __ipow__ = __imatmul__ = _refuse
 
 
 class AsyncTable(_TableBase):
