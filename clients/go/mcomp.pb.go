@@ -4902,6 +4902,7 @@ type pbWriteShared struct {
 	Address       uint64                 `protobuf:"varint,1,opt,name=address,proto3" json:"address,omitempty"` // grid address, bytes
 	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`   // of the data in the buffer, bytes
 	Length        uint64                 `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`   // bytes, at most max_message
+	Id            *pbTransactionId       `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`            // if set, the request is treated and answered like an Execute with this one write
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4955,6 +4956,13 @@ func (x *pbWriteShared) GetLength() uint64 {
 		return x.Length
 	}
 	return 0
+}
+
+func (x *pbWriteShared) GetId() *pbTransactionId {
+	if x != nil {
+		return x.Id
+	}
+	return nil
 }
 
 // Add delta modulo 2^64 to the unsigned 64-bit little-endian integer in the 8 bytes at address. Atomic.
@@ -14699,11 +14707,12 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\x05Write\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\x04R\aaddress\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\r\n" +
-	"\vWriteResult\"W\n" +
+	"\vWriteResult\"\x80\x01\n" +
 	"\vWriteShared\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\x04R\aaddress\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\x04R\x06length\":\n" +
+	"\x06length\x18\x03 \x01(\x04R\x06length\x12'\n" +
+	"\x02id\x18\x04 \x01(\v2\x17.mcomp.v1.TransactionIdR\x02id\":\n" +
 	"\bFetchAdd\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\x04R\aaddress\x12\x14\n" +
 	"\x05delta\x18\x02 \x01(\x04R\x05delta\"(\n" +
@@ -15913,134 +15922,135 @@ var file_mcomp_mcomp_proto_depIdxs = []int32{
 	25,  // 126: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
 	35,  // 127: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
 	38,  // 128: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
-	40,  // 129: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
-	42,  // 130: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
-	57,  // 131: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
-	58,  // 132: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
-	58,  // 133: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
-	5,   // 134: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
-	184, // 135: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
-	63,  // 136: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
-	181, // 137: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
-	6,   // 138: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
-	77,  // 139: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
-	79,  // 140: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
-	40,  // 141: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
-	42,  // 142: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
-	45,  // 143: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
-	126, // 144: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
-	77,  // 145: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
-	80,  // 146: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
-	77,  // 147: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
-	80,  // 148: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
-	78,  // 149: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
-	77,  // 150: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
-	77,  // 151: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
-	77,  // 152: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
-	7,   // 153: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
-	8,   // 154: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
-	7,   // 155: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
-	143, // 156: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
-	3,   // 157: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
-	77,  // 158: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
-	87,  // 159: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
-	9,   // 160: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
-	2,   // 161: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
-	2,   // 162: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
-	10,  // 163: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
-	2,   // 164: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
-	77,  // 165: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
-	91,  // 166: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
-	97,  // 167: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
-	100, // 168: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
-	185, // 169: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
-	103, // 170: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
-	113, // 171: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
-	112, // 172: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
-	114, // 173: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
-	119, // 174: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
-	120, // 175: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
-	121, // 176: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
-	117, // 177: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
-	158, // 178: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
-	123, // 179: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
-	124, // 180: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
-	125, // 181: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
-	118, // 182: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
-	157, // 183: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
-	119, // 184: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
-	120, // 185: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
-	114, // 186: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
-	127, // 187: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
-	128, // 188: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
-	129, // 189: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
-	130, // 190: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
-	131, // 191: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
-	132, // 192: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
-	134, // 193: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
-	138, // 194: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
-	139, // 195: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
-	140, // 196: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
-	141, // 197: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
-	142, // 198: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
-	130, // 199: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
-	127, // 200: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
-	129, // 201: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
-	133, // 202: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
-	135, // 203: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
-	136, // 204: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
-	137, // 205: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
-	115, // 206: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
-	115, // 207: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
-	115, // 208: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
-	115, // 209: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
-	145, // 210: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
-	115, // 211: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
-	144, // 212: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
-	169, // 213: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
-	115, // 214: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
-	114, // 215: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
-	145, // 216: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
-	114, // 217: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
-	145, // 218: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
-	114, // 219: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
-	145, // 220: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
-	114, // 221: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
-	153, // 222: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
-	115, // 223: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
-	114, // 224: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
-	114, // 225: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
-	130, // 226: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
-	11,  // 227: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
-	12,  // 228: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
-	13,  // 229: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
-	157, // 230: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
-	119, // 231: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
-	114, // 232: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
-	159, // 233: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
-	77,  // 234: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
-	163, // 235: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
-	159, // 236: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
-	14,  // 237: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
-	114, // 238: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
-	164, // 239: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
-	164, // 240: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
-	115, // 241: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
-	4,   // 242: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
-	114, // 243: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
-	169, // 244: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
-	114, // 245: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
-	114, // 246: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
-	114, // 247: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
-	169, // 248: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
-	114, // 249: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
-	180, // 250: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
-	115, // 251: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
-	252, // [252:252] is the sub-list for method output_type
-	252, // [252:252] is the sub-list for method input_type
-	252, // [252:252] is the sub-list for extension type_name
-	252, // [252:252] is the sub-list for extension extendee
-	0,   // [0:252] is the sub-list for field type_name
+	77,  // 129: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
+	40,  // 130: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
+	42,  // 131: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
+	57,  // 132: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
+	58,  // 133: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
+	58,  // 134: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
+	5,   // 135: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
+	184, // 136: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
+	63,  // 137: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
+	181, // 138: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
+	6,   // 139: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
+	77,  // 140: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
+	79,  // 141: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
+	40,  // 142: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
+	42,  // 143: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
+	45,  // 144: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
+	126, // 145: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
+	77,  // 146: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
+	80,  // 147: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
+	77,  // 148: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
+	80,  // 149: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
+	78,  // 150: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
+	77,  // 151: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
+	77,  // 152: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
+	77,  // 153: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
+	7,   // 154: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
+	8,   // 155: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
+	7,   // 156: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
+	143, // 157: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
+	3,   // 158: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
+	77,  // 159: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
+	87,  // 160: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
+	9,   // 161: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
+	2,   // 162: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
+	2,   // 163: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
+	10,  // 164: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
+	2,   // 165: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
+	77,  // 166: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
+	91,  // 167: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
+	97,  // 168: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
+	100, // 169: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
+	185, // 170: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
+	103, // 171: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
+	113, // 172: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
+	112, // 173: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
+	114, // 174: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
+	119, // 175: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
+	120, // 176: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
+	121, // 177: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
+	117, // 178: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
+	158, // 179: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
+	123, // 180: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
+	124, // 181: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
+	125, // 182: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
+	118, // 183: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
+	157, // 184: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
+	119, // 185: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
+	120, // 186: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
+	114, // 187: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
+	127, // 188: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
+	128, // 189: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
+	129, // 190: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
+	130, // 191: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
+	131, // 192: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
+	132, // 193: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
+	134, // 194: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
+	138, // 195: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
+	139, // 196: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
+	140, // 197: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
+	141, // 198: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
+	142, // 199: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
+	130, // 200: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
+	127, // 201: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
+	129, // 202: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
+	133, // 203: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
+	135, // 204: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
+	136, // 205: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
+	137, // 206: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
+	115, // 207: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
+	115, // 208: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
+	115, // 209: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
+	115, // 210: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
+	145, // 211: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
+	115, // 212: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
+	144, // 213: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
+	169, // 214: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
+	115, // 215: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
+	114, // 216: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
+	145, // 217: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
+	114, // 218: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
+	145, // 219: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
+	114, // 220: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
+	145, // 221: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
+	114, // 222: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
+	153, // 223: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
+	115, // 224: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
+	114, // 225: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
+	114, // 226: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
+	130, // 227: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
+	11,  // 228: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
+	12,  // 229: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
+	13,  // 230: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
+	157, // 231: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
+	119, // 232: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
+	114, // 233: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
+	159, // 234: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
+	77,  // 235: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
+	163, // 236: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
+	159, // 237: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
+	14,  // 238: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
+	114, // 239: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
+	164, // 240: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
+	164, // 241: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
+	115, // 242: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
+	4,   // 243: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
+	114, // 244: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
+	169, // 245: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
+	114, // 246: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
+	114, // 247: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
+	114, // 248: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
+	169, // 249: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
+	114, // 250: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
+	180, // 251: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
+	115, // 252: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
+	253, // [253:253] is the sub-list for method output_type
+	253, // [253:253] is the sub-list for method input_type
+	253, // [253:253] is the sub-list for extension type_name
+	253, // [253:253] is the sub-list for extension extendee
+	0,   // [0:253] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_mcomp_proto_init() }

@@ -335,6 +335,37 @@ class Refusal(unittest.TestCase):
             self.assertFalse(array.read().any())
 
 
+class LostResponse(unittest.TestCase):
+    def test_an_assignment_takes_effect_once(self):
+        """The node executes the request, another client overwrites an element, and the connection breaks."""
+        armed = []
+
+        def forward(body):
+            request = wire.decode("Request", body)
+            if armed and request.keys() & {"write", "multi", "rows", "execute", "update"}:
+                with wire.Connection(relay.server) as node:
+                    node.socket.sendall(wire.frame(body))
+                    node.receive()
+                    node.call("write", address=0, data=armed.pop())
+                raise OSError(relay.cut())
+            return body
+
+        with (
+            real.Grid(segment_size="8MiB", server='max_message = "64KiB"') as servers,
+            Relay(servers, forward) as relay,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+        ):
+            array = grid.array(0, (4000, 8), "i8")
+            keys = (0, 0), np.s_[:5], np.s_[:], [0, 9, 4], np.arange(0, 4000, 2), np.s_[:30, 0]
+            for number, key in enumerate(keys, 1):
+                with self.subTest(key=key):
+                    expected = array.read()
+                    armed.append(b"\xff" * 8)
+                    array[key] = expected[key] = np.full_like(expected[key], number)
+                    expected[0, 0] = -1
+                    np.testing.assert_array_equal(array.read(), expected)
+
+
 class Regions(unittest.TestCase):
     def test_other_regions_change_and_the_region_is_dropped(self):
         with (

@@ -19,12 +19,19 @@ ssize_t shared_buffer_receive(const uint8_t **buffer, int socket, void *to, size
 /** Unmaps a buffer, which may be NULL. */
 void shared_buffer_close(const uint8_t *buffer);
 
-/** Turns a decoded WriteShared into a Write, if its data is inside the buffer, which may be NULL. Otherwise it stays
- *  without an operation, and is refused. */
+/** Turns a decoded WriteShared into a Write or an Execute, if its data is inside the buffer, which may be NULL.
+ *  Otherwise it stays without an operation, and is refused. */
 static inline void shared_buffer_resolve(const uint8_t *buffer, struct wire_request *request)
 {
-    if (__builtin_expect(request->is_shared_write, 0) && buffer && request->operand < SHARED_BUFFER_BYTES &&
-        request->length <= SHARED_BUFFER_BYTES - request->operand) {
+    if (__builtin_expect(!request->is_shared_write, 1))
+        return;
+    if (!buffer || request->operand >= SHARED_BUFFER_BYTES ||
+        request->length > SHARED_BUFFER_BYTES - request->operand) {
+        request->txn = NULL;
+    } else if (request->txn) {
+        request->op = WIRE_OP_EXECUTE;
+        request->txn->items->data = buffer + request->operand;
+    } else {
         request->op = WIRE_OP_WRITE;
         request->data = buffer + request->operand;
     }

@@ -63,6 +63,17 @@ class SharedBuffer(unittest.TestCase):
                 model[address : address + length] = data[offset : offset + length]
         self.assertTrue(self.read(0, 1 << 20) + self.read(1 << 20, 1 << 20) == model)
 
+    def test_a_write_with_an_id_takes_effect_once(self):
+        file, session = self.create_file(), txn.Session(self.tcp)
+        node, request = self.connect(file), {"address": 3, "offset": 5, "length": 1 << 20, "id": session.id(1)}
+        for byte in b"a", b"b":
+            os.pwrite(file, byte * BUFFER_BYTES, 0)
+            self.assertEqual(node.call("write_shared", **request)["transaction"]["outcome"], 1)
+            self.assertTrue(self.read(3, 1 << 20) == b"a" * (1 << 20))
+        for wrong in {"offset": BUFFER_BYTES - 1}, {"address": SEGMENT_BYTES - 1}, {"length": (1 << 20) + 1}:
+            self.assertNotEqual(node.call("write_shared", **{**request, "id": session.id(2), **wrong})["status"], "OK")
+        self.assertEqual(self.tcp.call("write_shared", **request)["status"], "INVALID_ARGUMENT")
+
     def test_unsuitable_files_are_ignored(self):
         pipe, before = os.pipe(), len(os.listdir(f"/proc/{self.grid.servers[0].pid}/fd"))
         for end in pipe:

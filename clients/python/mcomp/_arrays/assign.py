@@ -18,6 +18,7 @@ from .box_updates import try_assign
 from .selection import Selection, is_advanced, select_rows
 from .strided import Array, Block, without_repetitions
 from .views import derive_view
+from .writes import write_range
 
 REPEATED_BYTES_MIN = 256 << 10  # from this size on, the nodes repeat a broadcast value
 SLICEABLE_BLOCKS = 4  # read at a time from another library's array, which may unpack or compute more for each read
@@ -224,8 +225,9 @@ async def assign(target: ArrayBase, value: Any) -> None:
     """Does ``target[...] = value``."""
     target._check_writable()
     layout = target.layout
-    if _is_ready(target, value) and layout.strides == value.strides and value.size and not target.store.takes_end:
-        await target._grid_store.write_run(layout, layout.address, value.reshape(-1).view("u1").data)
+    is_plain = layout.offsets is None and not target.store.takes_end
+    if is_plain and _is_ready(target, value) and layout.strides == value.strides and value.size:
+        await write_range(target._grid_store, layout, layout.address, value.reshape(-1).view("u1").data)
         return
     if layout.nbytes >= REPEATED_BYTES_MIN and value is not None:
         value = await _assign_repeated(target, value)

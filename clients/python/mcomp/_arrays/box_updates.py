@@ -11,14 +11,13 @@ import numpy as np
 from .._base import wire
 from ..errors import Error, Outcome
 from .boxes import Box, Limit, Nested, pack_axes, project
-from .requests import TYPES, Arithmetic, Update, execute, find_raw_type, list_spans
+from .requests import Arithmetic, Update, create_assignment, execute, find_raw_type, list_spans
 from .selection import select_rows
 from .strided import Array, Strided, without_repetitions
 
 if TYPE_CHECKING:
     from .store import GridStore
 
-ASSIGN = 7  # of RowUpdate.Operation
 UPDATE_BYTES = 4 << 20  # a node locks this much at a time
 SLOW_ELEMENTS = 1 << 19  # or this many elements, if it computes them one by one
 LOGGED_UPDATE_BYTES = 1 << 20  # with a journal or a backup, other calls wait until all of it is logged
@@ -133,5 +132,4 @@ async def try_assign(store: GridStore, layout: Strided, data: Array, mask: Array
     async def finish(rows: Strided, values: Array) -> None:
         await store.write(rows, values.view(rows.dtype))
 
-    arithmetic = Arithmetic(None, raw, bytes((0x08, ASSIGN, 0x10, TYPES[raw.str], 0x18, TYPES[raw.str])))
-    return await try_update(store, layout, arithmetic, data.view(raw), finish, mask)
+    return await try_update(store, layout, create_assignment(raw), data.view(raw), finish, mask)

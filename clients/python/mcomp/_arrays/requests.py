@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Sends the requests into which a call on an array is divided: Update, Reduce and Write.
+"""Sends the requests into which a call on an array is divided: Update, Reduce and those of writes.py.
 
 They touch different elements, so they run concurrently.
 """
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 
 from .._base import wire
-from .._conn.ops import NO_EPOCHS, Epochs, Op, Piece, PlainOp, RangeOp, Why
+from .._conn.ops import NO_EPOCHS, Epochs, Op, Piece, PlainOp, Why
 from .._data import epochs
 from .._data.calls import Call, result
 from .._data.driver import Steps
@@ -45,6 +45,7 @@ TYPES = {
     "<u2": 12,
 }
 OVERFLOW, INVALID, DIVIDE_BY_ZERO = 1, 2, 4
+ASSIGN = 7  # of RowUpdate.Operation
 WINDOW = 4  # requests in flight to each node; all must finish within one timeout
 
 
@@ -82,6 +83,11 @@ class Arithmetic(NamedTuple):
         self.ufunc(*pairs.T, out=np.empty(len(pairs), "f4"))  # an extreme overflows only when it is stored
 
 
+def create_assignment(raw: np.dtype[Any]) -> Arithmetic:
+    """Returns the arithmetic that assigns elements of a type from find_raw_type()."""
+    return Arithmetic(None, raw, bytes((0x08, ASSIGN, 0x10, TYPES[raw.str], 0x18, TYPES[raw.str])))
+
+
 class Request:
     """One request to one node."""
 
@@ -95,17 +101,6 @@ class Request:
     def start(self, engine: Engine, timeout: float) -> Op:
         """Returns the operation that sends it."""
         raise NotImplementedError
-
-
-class Write(Request):
-    """A plain Write."""
-
-    def __init__(self, node: int, address: int, view: memoryview) -> None:
-        self.node, self.view, self.extent = node, view, (address, len(view))
-        self.changed = [self.extent]
-
-    def start(self, engine: Engine, timeout: float) -> Op:
-        return RangeOp(engine, timeout, True, self.extent[0], self.view, self.epochs).begin()
 
 
 class Reduce(Request):

@@ -20,19 +20,18 @@ from .._data import epochs
 from .._data.calls import Call, result, run_plan
 from .._data.driver import Steps
 from .._txn.plan import COMPARE, READ, Item, Plan
-from ..errors import Error, Outcome, TimedOut
+from ..errors import Outcome, TimedOut
 from . import direct
 from .box_updates import try_assign
 from .boxes import EXTENT_BYTES_MAX, Box, Limit, Nested, pack_axes
-from .requests import TYPES, Reduce, Write, execute, find_raw_type, list_spans
+from .requests import TYPES, Reduce, execute, find_raw_type
 from .scatter import ATOMIC_BYTES, RUN_BYTES_MAX, RUNS_MIN, Scatter
 from .strided import Array, Buffers, Runs, Strided
+from .writes import write_range, write_runs
 
 T = TypeVar("T")
 COPY = 7  # of Reduce.Operation
 COPY_BYTES = 512 << 10  # of each response to a long strided read; more would leave the CPU's cache
-WRITE_BYTES = 1 << 20  # of each request of a long write: the client sends one while the node stores another
-LOGGED_WRITE_BYTES = 2 << 20  # the same with a journal or a backup, which need more in flight
 LONG_RUN_BYTES = 256  # from this length on, a list of runs is written as fast as a box
 
 
@@ -229,7 +228,7 @@ class GridStore(Store):
         runs.data[left] = again.data
 
     async def _request_runs(self, layout: Strided, buffers: Buffers) -> None:
-        scatter = self._scatter(layout, buffers, False)
+        scatter = self._scatter(layout, buffers)
         await self._read_buffers(buffers, scatter)
         for start, end in self._find_cut_rows(buffers, scatter):
             await self._read_at_once(buffers, start, end)
@@ -249,34 +248,14 @@ class GridStore(Store):
             if run < min(LONG_RUN_BYTES, layout.nbytes // MULTI_RANGES_MAX) and await try_assign(self, layout, data):
                 return
         for buffers in layout.writing(data):
-            if len(buffers) == 1:
-                await self.write_run(layout, *buffers[0])
+            if isinstance(buffers, Runs) and len(buffers) > 1:
+                await write_runs(self, layout, buffers)
             else:
-                await self.run(self.transfer(layout, buffers, True))
+                await write_range(self, layout, *buffers[0])
 
-    async def write_run(self, layout: Strided, address: int, view: memoryview) -> None:
-        """Writes contiguous elements. More than one request are divided into whole rows, each with its own timeout."""
-        if len(view) <= self.request_bytes:
-            await self.run(self._transfer([(address, view)], True, None))
-            return
-        config, shape = self.grid.config, layout.in_address_order().shape
-        sizes = (math.prod(shape[axis:]) * layout.itemsize for axis in range(1, len(shape) + 1))
-        row = next((size for size in sizes if size <= self.request_bytes), self.request_bytes)
-        step = max(1, min(self.request_bytes, LOGGED_WRITE_BYTES if self.logs_changes else WRITE_BYTES) // row) * row
-        requests = [
-            Write(node, start, view[start - address : start - address + length])
-            for offset in range(0, len(view), step)
-            for node, start, length in config.by_node(address + offset, min(step, len(view) - offset))
-        ]
-        try:
-            await execute(self, requests, "write")
-        except Error as error:
-            error.spans = list_spans(requests)
-            raise
-
-    def transfer(self, layout: Strided, buffers: Buffers, write: bool) -> Steps[None]:
-        """Reads or writes one batch of the layout's buffers."""
-        return self._transfer(buffers, write, self._scatter(layout, buffers, write))
+    def transfer(self, layout: Strided, buffers: Buffers) -> Steps[None]:
+        """Reads one batch of the layout's buffers."""
+        return self._transfer(buffers, self._scatter(layout, buffers))
 
     def commit(self, items: Sequence[Item], value: Callable[[Any], Any] = result) -> Steps[Any]:
         """Commits a transaction, and returns value() of its operation."""
@@ -305,22 +284,22 @@ class GridStore(Store):
         if self.is_async:
             await pending
 
-    def _scatter(self, layout: Strided, buffers: Buffers, write: bool) -> Scatter | None:
+    def _scatter(self, layout: Strided, buffers: Buffers) -> Scatter | None:
         if len(buffers) >= RUNS_MIN and isinstance(buffers, Runs) and buffers.length <= RUN_BYTES_MAX:
-            return Scatter(self.grid.config, buffers, write, is_slice=layout.offsets is None)
+            return Scatter(self.grid.config, buffers, is_slice=layout.offsets is None)
         return None
 
-    def _transfer(self, buffers: Buffers, write: bool, scatter: Scatter | None) -> Steps[None]:
+    def _transfer(self, buffers: Buffers, scatter: Scatter | None) -> Steps[None]:
         if self.region is not None:
-            yield from epochs.transfer(self.region, buffers, write, scatter)
+            yield from epochs.transfer(self.region, buffers, False, scatter)
         else:
-            yield scatter.call() if scatter else epochs.transfer_call(self.grid.config, buffers, write, {})
+            yield scatter.call() if scatter else epochs.transfer_call(self.grid.config, buffers, False, {})
 
     async def _read_buffers(self, buffers: Buffers, scatter: Scatter | None) -> None:
         """Reads the buffers. The timeout starts again as long as each unfinished node has delivered something."""
         while True:
             try:
-                await self.run(self._transfer(buffers, False, scatter))
+                await self.run(self._transfer(buffers, scatter))
                 return
             except TimedOut as error:
                 missing = sorted({*error.not_done, *error.unknown})

@@ -165,10 +165,8 @@ def execute(engine: Engine, plan: Plan, start: Start, timeout: float, wait: Call
     conn, sock, lane, begin = session.conn, session.conn.sock, session.free[-1], engine.now
     number = conn.take_id()
     name = wire.transaction_id(lane.id, lane.sequence + 1)
-    frame = wire.execute_request(number, milliseconds(vote_end(0.0, timeout)), name, plan.shares[0].pack(), plan.wait_ms, plan.request,
-                                 plan.epochs.get(conn.node, 0))
+    frame = plan.encode(conn, number, milliseconds(vote_end(0.0, timeout)), name)
     session.state = sessions.DEAD  # if an exception comes now, nobody knows what became of the transaction
-    plan.name = name
     try:
         sent = sock.send(frame[0]) if len(frame) == 1 else sock.sendmsg(frame[:BUFFERS_MAX])
     except OSError:

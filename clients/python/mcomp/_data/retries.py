@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import functools
 import math
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -41,10 +42,10 @@ class Retries(NamedTuple):
     failures: int
     deadline: float  # monotonic time
 
-    def pause(self, reason: Error | str) -> Generator[Call[Any], Any, Retries]:
+    def pause(self, reason: Error | str, pause_max: float = PAUSE_MAX_S) -> Generator[Call[Any], Any, Retries]:
         """Waits before the next attempt, and returns the new state. At the deadline, raises TimedOut with the reason
         why the last attempt failed."""
-        call: Call[Retries | None] = Call((), self._start, result)
+        call: Call[Retries | None] = Call((), functools.partial(self._start, pause_max), result)
         call.is_told = True  # hooks only see requests
         state: Retries | None = yield call
         if state is not None:
@@ -52,9 +53,9 @@ class Retries(NamedTuple):
         text = f"timed out after attempt {self.failures + 1}: {reason}"
         raise TimedOut(text, node=reason.node, spans=reason.spans) if isinstance(reason, Error) else TimedOut(text)
 
-    def _start(self, engine: Engine, timeout: float) -> SleepOp:
+    def _start(self, pause_max: float, engine: Engine, timeout: float) -> SleepOp:
         deadline = min(self.deadline, engine.now + timeout)
-        longest = min(max(0, self.failures - IMMEDIATE_RETRIES) * PAUSE_STEP_S, PAUSE_MAX_S)
+        longest = min(max(0, self.failures - IMMEDIATE_RETRIES) * PAUSE_STEP_S, pause_max)
         # an attempt that the deadline cuts short would blame the node for not responding
         if engine.now + 2 * longest >= deadline:
             return SleepOp(engine, deadline - engine.now)

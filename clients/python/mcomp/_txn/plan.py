@@ -16,6 +16,7 @@ from ..errors import CompareFailed, Error, InvalidArgument, Mismatch, Outcome, O
 from .coordinator import Reason, Says
 
 if TYPE_CHECKING:
+    from .._conn.connection import Connection
     from .._conn.line_locks import LineLockRequest
 
 COMPARE, READ, WRITE, ADD = range(4)
@@ -92,6 +93,11 @@ class Plan:
         self.wait_ms = math.ceil(min(seconds, WAIT_MAX_S) * 1000)
         if self.wait_ms and len(self.shares) > 1:
             raise self._refused(f"a transaction can only wait if all its items are on one node; these are on {len(self.shares)}")
+
+    def encode(self, conn: Connection, number: int, timeout_ms: int, name: bytes) -> list[wire.Buffer]:
+        """Returns the request that executes it on its only node. `name` is the TransactionId."""
+        self.name = name
+        return wire.execute_request(number, timeout_ms, name, self.shares[0].pack(), self.wait_ms, self.request, self.epochs.get(conn.node, 0))
 
     def _check(self) -> None:
         for share in self.shares:
