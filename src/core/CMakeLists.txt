@@ -3,6 +3,8 @@
 foreach(part txn locks council regions)
   mcomp_part(${part} ${part} LINK mcomp_base)
 endforeach()
+# The option lets the compiler vectorize the renumbering of links.
+set_source_files_properties(regions/name_index.c PROPERTIES COMPILE_OPTIONS -O3)
 mcomp_part(structures structures LINK mcomp_base mcomp_proto)
 # Only servers link the arithmetic of tables. The options let the compiler vectorize it, and keep the optimizers' rounding the same on all machines.
 mcomp_part(tables tables LINK mcomp_structures m)

@@ -356,7 +356,7 @@ static enum mcomp_status create(struct create_context *context, const char *name
     for (bool again = true; again && status == MCOMP_OK;) {
         struct region_directory directory;
         again = false;
-        status = region_load_or_create_directory(&context->call, &directory);
+        status = region_borrow_or_create_directory(&context->call, &directory);
         if (status == MCOMP_OK) {
             status = try_create(context, &directory, region, &again);
             region_directory_free(&directory);

@@ -10,8 +10,8 @@ struct region_policy;
 
 /** A decoded directory in this process. */
 struct region_cache {
-    /** Copies the directory, as region_directory_read() would, if it is undamaged and has this header. */
-    bool (*copy)(const void *arg, const uint8_t header[REGION_HEADER_BYTES], struct region_directory *directory);
+    /** Lends the directory with its index, if it is undamaged and has this header. See region_directory.release. */
+    bool (*lend)(const void *arg, const uint8_t header[REGION_HEADER_BYTES], struct region_directory *directory);
     const void *arg;
 };
 
@@ -45,6 +45,10 @@ MUST_CHECK enum mcomp_status region_ensure_placeholder(const struct region_call 
  *  Owns: on OK the caller calls region_directory_free(). Errors: NOT_FOUND if the grid has none. */
 MUST_CHECK enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory);
 
+/** Like region_load_directory(), but saves a copy if the call has a cache. The entries must not be changed. */
+MUST_CHECK enum mcomp_status region_borrow_directory(const struct region_call *call,
+                                                     struct region_directory *directory);
+
 /** Reads the entry of a region. Errors: INVALID_ARGUMENT; NOT_FOUND, also if the user may not see it; those of
  *  region_load_directory(). */
 MUST_CHECK enum mcomp_status region_read_entry(const struct region_call *call, const char *name,
@@ -77,6 +81,10 @@ MUST_CHECK enum mcomp_status region_open_visible(const struct region_call *call,
  *  is in use or the nodes are too small. */
 MUST_CHECK enum mcomp_status region_load_or_create_directory(const struct region_call *call,
                                                              struct region_directory *directory);
+
+/** Like region_load_or_create_directory(), but borrows the directory as region_borrow_directory() does. */
+MUST_CHECK enum mcomp_status region_borrow_or_create_directory(const struct region_call *call,
+                                                               struct region_directory *directory);
 
 /** Writes an entry to its slot, or frees the slot if its state is REGION_FREE. If the directory has changed since it
  *  was read, does nothing and sets *raced; the caller should then reload and retry. */

@@ -89,7 +89,7 @@ static enum mcomp_status remove_entry(const struct region_call *call, uint64_t i
 {
     for (bool raced = true; raced;) {
         struct region_directory directory;
-        enum mcomp_status status = region_load_directory(call, &directory);
+        enum mcomp_status status = region_borrow_directory(call, &directory);
         if (status != MCOMP_OK)
             return status;
         raced = false;

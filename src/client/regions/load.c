@@ -77,7 +77,7 @@ static enum mcomp_status read_grid(void *self, uint64_t address, void *bytes, si
     return err_set(err, status, "%s", call->error->text);
 }
 
-enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory)
+enum mcomp_status region_borrow_directory(const struct region_call *call, struct region_directory *directory)
 {
     struct directory_reader reader = {call, region_io_deadline_ns(call->grid, call->timeout_ms)};
     struct region_source source = {
@@ -95,7 +95,7 @@ enum mcomp_status region_load_directory(const struct region_call *call, struct r
     enum mcomp_status status =
         call->cache ? read_grid(&reader, region_header_address(source.grid_bytes), header, sizeof header, &err)
                     : MCOMP_OK;
-    if (status == MCOMP_OK && !(call->cache && call->cache->copy(call->cache->arg, header, directory)))
+    if (status == MCOMP_OK && !(call->cache && call->cache->lend(call->cache->arg, header, directory)))
         status = region_directory_read(directory, &source, &err);
     if (status == MCOMP_OK && !directory->index)
         region_directory_index(directory);
@@ -107,6 +107,21 @@ enum mcomp_status region_load_directory(const struct region_call *call, struct r
         return region_set_error(call, &err);
     snprintf(error->text, sizeof error->text, "%s", err.text);
     return status;
+}
+
+static enum mcomp_status unshare_directory(const struct region_call *call, struct region_directory *directory)
+{
+    struct err err;
+    if (region_directory_unshare(directory))
+        return MCOMP_OK;
+    (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
+    return region_set_error(call, &err);
+}
+
+enum mcomp_status region_load_directory(const struct region_call *call, struct region_directory *directory)
+{
+    enum mcomp_status status = region_borrow_directory(call, directory);
+    return status == MCOMP_OK ? unshare_directory(call, directory) : status;
 }
 
 /* ---- changing ---- */
@@ -252,11 +267,17 @@ static enum mcomp_status create_directory(const struct region_call *call)
     return commit_update(call, zeros, header, NULL, NULL, 0, &raced);
 }
 
-enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory)
+enum mcomp_status region_borrow_or_create_directory(const struct region_call *call, struct region_directory *directory)
 {
-    enum mcomp_status status = region_load_directory(call, directory);
+    enum mcomp_status status = region_borrow_directory(call, directory);
     if (status != MCOMP_NOT_FOUND)
         return status;
     status = create_directory(call);
-    return status == MCOMP_OK ? region_load_directory(call, directory) : status;
+    return status == MCOMP_OK ? region_borrow_directory(call, directory) : status;
+}
+
+enum mcomp_status region_load_or_create_directory(const struct region_call *call, struct region_directory *directory)
+{
+    enum mcomp_status status = region_borrow_or_create_directory(call, directory);
+    return status == MCOMP_OK ? unshare_directory(call, directory) : status;
 }

@@ -121,11 +121,74 @@ enum mcomp_status region_directory_read(struct region_directory *directory, cons
 
 void region_directory_free(struct region_directory *directory)
 {
-    free(directory->entries);
-    free(directory->index);
+    if (directory->release) {
+        directory->release(directory->lender);
+    } else {
+        free(directory->entries);
+        free(directory->index);
+        free(directory->extents);
+    }
+    directory->extents = NULL;
+    directory->release = NULL;
     directory->entries = NULL;
     directory->index = NULL;
     directory->count = 0;
+}
+
+bool region_directory_unshare(struct region_directory *directory)
+{
+    if (!directory->release)
+        return true;
+    struct region_directory copy = *directory;
+    copy.release = NULL;
+    copy.extents = NULL;
+    copy.entries = reallocarray(NULL, copy.header.slots + (size_t)1, sizeof *copy.entries);
+    if (copy.entries) {
+        memcpy(copy.entries, directory->entries, copy.count * sizeof *copy.entries);
+        copy.index = name_index_copy(directory->index);
+    }
+    region_directory_free(directory);
+    if (copy.entries)
+        *directory = copy;
+    return copy.entries != NULL;
+}
+
+void region_directory_add_extents(struct region_directory *directory)
+{
+    directory->extents = reallocarray(NULL, directory->header.slots + (size_t)1, sizeof *directory->extents);
+    for (size_t i = 0; directory->extents && i < directory->count; i++)
+        directory->extents[i] = region_extent_of(&directory->entries[i]);
+}
+
+void region_directory_insert(struct region_directory *directory, const struct region_entry *entry)
+{
+    size_t position = 0;
+    for (size_t end = directory->count; position < end;) {
+        size_t middle = position + (end - position) / 2;
+        if (directory->entries[middle].info.address <= entry->info.address)
+            position = middle + 1;
+        else
+            end = middle;
+    }
+    struct region_entry *at = &directory->entries[position];
+    size_t later = directory->count++ - position;
+    memmove(at + 1, at, later * sizeof *at);
+    *at = *entry;
+    if (directory->extents) {
+        memmove(&directory->extents[position + 1], &directory->extents[position], later * sizeof *directory->extents);
+        directory->extents[position] = region_extent_of(entry);
+    }
+    name_index_insert(directory->index, position, entry->info.name);
+}
+
+void region_directory_remove(struct region_directory *directory, size_t position)
+{
+    struct region_entry *at = &directory->entries[position];
+    name_index_remove(directory->index, position, at->info.name);
+    size_t later = --directory->count - position;
+    memmove(at, at + 1, later * sizeof *at);
+    if (directory->extents)
+        memmove(&directory->extents[position], &directory->extents[position + 1], later * sizeof *directory->extents);
 }
 
 void region_directory_index(struct region_directory *directory)
@@ -207,9 +270,11 @@ uint32_t region_find_migration_slot(const struct region_directory *directory)
     uint32_t slots = directory->header.slots;
     for (uint32_t first = 0; first < slots; first += REGION_SLOTS_MAX) { /* The format allows more slots. */
         bool is_taken[REGION_SLOTS_MAX] = {false};
-        for (size_t i = 0; i < directory->count; i++)
-            if (directory->entries[i].slot - first < REGION_SLOTS_MAX)
-                is_taken[directory->entries[i].slot - first] = true;
+        for (size_t i = 0; i < directory->count; i++) {
+            uint32_t slot = region_get_extent(directory, i).slot;
+            if (slot - first < REGION_SLOTS_MAX)
+                is_taken[slot - first] = true;
+        }
         for (uint32_t slot = first; slot < slots && slot - first < REGION_SLOTS_MAX; slot++)
             if (!is_taken[slot - first])
                 return slot;

@@ -17,13 +17,23 @@ struct region_source {
     enum mcomp_status (*find_used)(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err);
 };
 
+/** The fields of an entry that scans need. An array of these takes a tenth of the cache lines. */
+struct region_extent {
+    uint64_t from, to;
+    uint32_t slot;
+};
+
 struct region_directory {
     uint64_t grid_bytes, segment_bytes; /* grid_bytes covers the initial nodes, and the directory is at its end */
     uint32_t added_nodes; /* number of added nodes on which regions may be placed; 0 until the caller sets it */
     struct region_header header;
     struct region_entry *entries; /* owned; all entries except free ones, sorted by address */
     size_t count;
-    struct name_index *index; /* owned; NULL unless region_directory_index() was called */
+    struct name_index *index;      /* owned; NULL unless region_directory_index() was called */
+    struct region_extent *extents; /* owned; NULL unless region_directory_add_extents() was called */
+    /* If set, the three arrays belong to `lender` and must not be changed. region_directory_free() calls this. */
+    void (*release)(void *lender);
+    void *lender;
 };
 
 /** Reads a consistent copy of the whole directory.
@@ -32,6 +42,30 @@ struct region_directory {
 MUST_CHECK enum mcomp_status region_directory_read(struct region_directory *directory,
                                                    const struct region_source *source, struct err *err);
 void region_directory_free(struct region_directory *directory);
+
+/** Replaces borrowed entries with a copy that the caller may change. Returns false if out of memory, and then frees the
+ *  directory. */
+MUST_CHECK bool region_directory_unshare(struct region_directory *directory);
+
+/** Speeds up scans of the directory. From then on, only the next two functions may change its entries. If memory is
+ *  short, it does nothing. */
+void region_directory_add_extents(struct region_directory *directory);
+
+/** Inserts an entry in the order of addresses, and updates the index. The directory must have a free slot. */
+void region_directory_insert(struct region_directory *directory, const struct region_entry *entry);
+
+/** Removes entries[position], and updates the index. */
+void region_directory_remove(struct region_directory *directory, size_t position);
+
+static inline struct region_extent region_extent_of(const struct region_entry *entry)
+{
+    return (struct region_extent){entry->info.address, entry->info.address + entry->info.bytes, entry->slot};
+}
+
+static inline struct region_extent region_get_extent(const struct region_directory *directory, size_t position)
+{
+    return directory->extents ? directory->extents[position] : region_extent_of(&directory->entries[position]);
+}
 
 /** Builds the index, which makes searches by name take constant time. Call it again after renaming or reordering
  *  entries. If memory is short, searches stay linear. */

@@ -53,6 +53,57 @@ void name_index_append(struct name_index *index, const char *name)
     *last = index->count++;
 }
 
+/** Adds `change` to all links to positions from `first` on. */
+static void renumber_links(struct name_index *index, uint32_t first, uint32_t change)
+{
+    uint32_t *link = index->link;
+    for (size_t i = 0, count = index->capacity + (size_t)2 * index->buckets; i < count; i++)
+        link[i] += link[i] - first < NAME_INDEX_END - first ? change : 0;
+}
+
+/** Returns the first link in a chain that leads to `position` or beyond. Sets *previous to the position that has this
+ *  link, or to NAME_INDEX_END if it is the chain's head. */
+static uint32_t *find_link(struct name_index *index, uint32_t *head, size_t position, uint32_t *previous)
+{
+    uint32_t *link = head;
+    for (*previous = NAME_INDEX_END; *link < position; link = &index->link[*link])
+        *previous = *link;
+    return link;
+}
+
+void name_index_insert(struct name_index *index, size_t position, const char *name)
+{
+    if (!index || index->count == index->capacity)
+        return;
+    if (position < index->count) {
+        memmove(&index->link[position + 1], &index->link[position], (index->count - position) * sizeof *index->link);
+        renumber_links(index, (uint32_t)position, 1);
+    }
+    index->count++;
+    uint32_t previous, *head = &index->link[index->capacity + find_bucket(index, name)];
+    uint32_t *link = find_link(index, head, position, &previous);
+    if (*link == NAME_INDEX_END)
+        head[index->buckets] = (uint32_t)position;
+    index->link[position] = *link;
+    *link = (uint32_t)position;
+}
+
+void name_index_remove(struct name_index *index, size_t position, const char *name)
+{
+    if (!index)
+        return;
+    uint32_t previous, *head = &index->link[index->capacity + find_bucket(index, name)];
+    uint32_t *link = find_link(index, head, position, &previous);
+    *link = index->link[position];
+    if (*link == NAME_INDEX_END)
+        head[index->buckets] = previous;
+    index->count--;
+    memmove(&index->link[position], &index->link[position + 1], (index->count - position) * sizeof *index->link);
+    index->link[index->count] = NAME_INDEX_END;
+    if (position < index->count)
+        renumber_links(index, (uint32_t)position, UINT32_MAX);
+}
+
 size_t name_index_first(const struct name_index *index, size_t count, const char *name)
 {
     return index && index->count == count ? index->link[index->capacity + find_bucket(index, name)] : 0;

@@ -26,6 +26,12 @@ struct name_index *name_index_copy(const struct name_index *index);
 /** Adds the next position. Does nothing if the index is NULL or full. */
 void name_index_append(struct name_index *index, const char *name);
 
+/** Adds a position, and raises those from there on by one. Does nothing if the index is NULL or full. */
+void name_index_insert(struct name_index *index, size_t position, const char *name);
+
+/** Removes a position, which has this name, and lowers the later ones by one. Accepts NULL. */
+void name_index_remove(struct name_index *index, size_t position, const char *name);
+
 /** Returns the first position that may have a related name, in an array of `count` elements. If there is none, the
  *  result is at least `count`. If the index is NULL or has another count, all positions are candidates. */
 size_t name_index_first(const struct name_index *index, size_t count, const char *name);

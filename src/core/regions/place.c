@@ -14,14 +14,16 @@ uint64_t region_first_fit(const struct region_directory *directory, const struct
     do {
         before = at;
         for (size_t entry = 0, span = 0;;) {
-            const struct mcomp_region_info *info = entry < directory->count ? &directory->entries[entry].info : NULL;
+            bool has_entry = entry < directory->count;
+            const struct region_extent extent =
+                has_entry ? region_get_extent(directory, entry) : (struct region_extent){0};
             struct region_span next;
             if (at < from || at > to || to - at < spec->bytes)
                 return UINT64_MAX;
-            if (span < used_count && (!info || used[span].from < info->address)) {
+            if (span < used_count && (!has_entry || used[span].from < extent.from)) {
                 next = used[span++];
-            } else if (info) {
-                next = (struct region_span){info->address, info->address + info->bytes};
+            } else if (has_entry) {
+                next = (struct region_span){extent.from, extent.to};
                 entry++;
             } else {
                 break;

@@ -16,8 +16,9 @@ enum mcomp_status local_directory_read(struct region_directory *directory, const
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     if (outcome != SEGMENT_DONE)
         return err_set(err, MCOMP_UNAVAILABLE, "a transaction is changing the region directory: try again");
-    enum mcomp_status status = directory_image_copy(image, directory, err);
-    directory_image_release(image);
+    enum mcomp_status status = directory_image_lend(image, directory, err);
+    if (status == MCOMP_OK && !region_directory_unshare(directory))
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
     return status;
 }
 

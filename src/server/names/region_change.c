@@ -295,11 +295,13 @@ static enum mcomp_status create(struct change *change)
     const struct region_request *request = change->request;
     struct region_directory directory;
     struct err err;
-    enum mcomp_status status = region_load_or_create_directory(&change->call, &directory);
+    enum mcomp_status status = region_borrow_or_create_directory(&change->call, &directory);
     if (status != MCOMP_OK)
         return status;
     const struct region_entry *existing = region_find(&directory, request->key.name),
-                              *first = region_find_by_key(&directory, &request->first_part);
+                              *first = request->first_part.name[0]
+                                           ? region_find_by_key(&directory, &request->first_part)
+                                           : NULL;
     change->result->directory_slots = directory.header.slots;
     if (request->first_part.name[0] && !first) {
         (void)err_set(&err, MCOMP_ABORTED, "region %s was dropped", request->first_part.name);

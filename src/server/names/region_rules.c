@@ -231,6 +231,8 @@ void region_rules_add_span(struct region_spans *spans, uint64_t from, uint64_t t
 void region_rules_add_private_pages(struct region_spans *spans, const struct config *config,
                                     const struct region_directory *directory, const struct region_entry *except)
 {
+    if (!config_has_patterns(config)) /* No region is private. */
+        return;
     for (const struct region_entry *entry = directory->entries; entry < directory->entries + directory->count;
          entry++) {
         const struct region_span pages = pages_of(&entry->info);
@@ -308,11 +310,12 @@ uint64_t region_rules_count_free_bytes(const struct region_directory *directory,
         qsort(excluded->item, excluded->count, sizeof *excluded->item, compare_spans);
     for (size_t entry = 0, span = 0; at < area.to;) { /* merges the two sorted lists */
         struct region_span next = {area.to, area.to};
-        const struct mcomp_region_info *info = entry < directory->count ? &directory->entries[entry].info : NULL;
-        if (span < excluded->count && (!info || excluded->item[span].from < info->address)) {
+        bool has_entry = entry < directory->count;
+        const struct region_extent extent = has_entry ? region_get_extent(directory, entry) : (struct region_extent){0};
+        if (span < excluded->count && (!has_entry || excluded->item[span].from < extent.from)) {
             next = excluded->item[span++];
-        } else if (info) {
-            next = (struct region_span){info->address, info->address + info->bytes};
+        } else if (has_entry) {
+            next = (struct region_span){extent.from, extent.to};
             entry++;
         }
         if (next.from > at)

@@ -234,7 +234,7 @@ static void *job_main(void *arg)
                                          reserve,
                                          list_reserved,
                                          job,
-                                         {directory_cache_copy, service->node},
+                                         {directory_cache_lend, service->node},
                                          service->node->migration};
     struct region_result result = {0};
     enum mcomp_status status = MCOMP_OK;

@@ -11,9 +11,10 @@ import sys
 import threading
 import unittest
 from collections.abc import Callable
+from pathlib import Path
 
 from lib import case, releases
-from lib.grid import Grid
+from lib.grid import Grid, sanitized
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid, NamesPairs
 from lib.python_client import mcomp
@@ -113,6 +114,29 @@ class NewGrid(DirectoryTestCase):
         self.client.create_region("more", 8)
         self.assertEqual(self.connect().dict("last")["key"], 1)
         self.assertIn(b"filler16000", self.grid.mcomp("region", "list").stdout)
+
+    def test_a_creation_does_not_copy_the_directory(self) -> None:
+        """Each copy of 15,000 entries would fault in hundreds of pages."""
+        self.start(nodes=1)
+        self.client.create_region("first", 64)
+        self.fill_slots(15000)
+
+        def count_faults(prefix: str) -> int:
+            stat = Path(f"/proc/{self.grid.servers[0].pid}/stat")
+            before = int(stat.read_bytes().rpartition(b")")[2].split()[7])
+            for i in range(40):
+                self.client.create_region(f"{prefix}{i}", 64)
+            return int(stat.read_bytes().rpartition(b")")[2].split()[7]) - before
+
+        count_faults("warm")
+        faults = count_faults("next")
+        if not sanitized():  # A sanitizer maps new memory for each thread.
+            self.assertLess(faults, 40 * 250)
+        for i in range(0, 40, 3):
+            self.client.drop_region(f"warm{i}")
+            self.client.create_region(f"again{i}", 64)
+            self.client.region(f"again{i}").write(0, b"found")
+        self.assertEqual(len({region.address for region in self.client.regions()}), 15080)
 
     def test_lookups_see_writes_that_bypass_the_generation(self) -> None:
         self.start(nodes=1)

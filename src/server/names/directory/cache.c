@@ -8,10 +8,12 @@
 #include "server/names/directory/extent.h"
 
 #define SLOTS_PER_PAGE (REGION_PAGE_BYTES / REGION_ENTRY_BYTES)
+#define PATCH_PAGES_MAX 4u /* With more changed pages, a new image is built. */
 
 struct directory_cache {
-    pthread_mutex_t lock; /* Guards the pointer. Images are built without it, so that I/O threads never wait long. */
+    pthread_mutex_t lock; /* Guards the pointers. Images are built without it, so that I/O threads never wait long. */
     struct directory_image *latest;
+    struct directory_image *spare; /* The one before, or NULL. Updating it is cheaper than building the next one. */
 };
 
 struct directory_cache *directory_cache_create(void)
@@ -24,8 +26,10 @@ struct directory_cache *directory_cache_create(void)
 
 void directory_cache_free(struct directory_cache *cache)
 {
-    if (cache)
-        directory_image_release(cache->latest);
+    if (!cache)
+        return;
+    directory_image_release(cache->latest);
+    directory_image_release(cache->spare);
     free(cache);
 }
 
@@ -49,10 +53,22 @@ static void set_latest(struct directory_cache *cache, struct directory_image *im
 {
     image->references++;
     pthread_mutex_lock(&cache->lock);
-    struct directory_image *replaced = cache->latest;
+    struct directory_image *replaced = cache->spare;
+    cache->spare = cache->latest;
     cache->latest = image;
     pthread_mutex_unlock(&cache->lock);
     directory_image_release(replaced);
+}
+
+/** Returns the spare image if no thread uses it, or else NULL. The caller gets the only reference. */
+static struct directory_image *take_spare(struct directory_cache *cache)
+{
+    LOCK_GUARD(&cache->lock);
+    struct directory_image *spare = cache->spare;
+    if (!spare || spare->references > 1)
+        return NULL;
+    cache->spare = NULL;
+    return spare;
 }
 
 /* ---- building an image ---- */
@@ -71,6 +87,11 @@ static bool is_current(const struct node *node, const struct directory_image *im
     return memcmp(image->header, header, REGION_HEADER_BYTES) == 0;
 }
 
+static uint32_t count_pages(uint32_t slots)
+{
+    return (slots + SLOTS_PER_PAGE - 1) / SLOTS_PER_PAGE;
+}
+
 /** Creates an image without entries. Returns NULL if out of memory. */
 static struct directory_image *create_image(const struct node *node, const uint8_t header[REGION_HEADER_BYTES])
 {
@@ -78,8 +99,8 @@ static struct directory_image *create_image(const struct node *node, const uint8
     struct err damage = {0};
     if (region_header_decode(header, node->size, &directory.header, &damage) != MCOMP_OK)
         directory.header = (struct region_header){0};
-    uint32_t pages = (directory.header.used + SLOTS_PER_PAGE - 1) / SLOTS_PER_PAGE;
-    struct directory_image *image = malloc(sizeof *image + pages * sizeof *image->writes);
+    uint32_t pages = count_pages(directory.header.used);
+    struct directory_image *image = malloc(sizeof *image + count_pages(directory.header.slots) * sizeof *image->writes);
     if (!image)
         return NULL;
     *image = (struct directory_image){.directory = directory, .damage = damage, .references = 1, .pages = pages};
@@ -95,10 +116,10 @@ static bool can_reuse_page(const struct directory_image *image, const struct dir
            old->damage.code == MCOMP_OK && old->directory.header.slots == image->directory.header.slots;
 }
 
-static enum segment_outcome decode_page(const struct node *node, struct directory_image *image, uint32_t page,
-                                        bool may_sleep)
+/** Appends the page's entries to the directory, or sets *damage. */
+static enum segment_outcome decode_page(const struct node *node, struct region_directory *directory, uint32_t page,
+                                        bool may_sleep, struct err *damage)
 {
-    struct region_directory *directory = &image->directory;
     uint8_t bytes[REGION_PAGE_BYTES];
     uint32_t first = page * SLOTS_PER_PAGE, count = directory->header.used - first;
     count = count < SLOTS_PER_PAGE ? count : SLOTS_PER_PAGE;
@@ -107,7 +128,7 @@ static enum segment_outcome decode_page(const struct node *node, struct director
     for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++) {
         struct region_entry *entry = &directory->entries[directory->count];
         const uint8_t *stored = bytes + (size_t)(count - 1 - i) * REGION_ENTRY_BYTES;
-        if (region_directory_decode_entry(directory, first + i, stored, entry, &image->damage) == MCOMP_OK)
+        if (region_directory_decode_entry(directory, first + i, stored, entry, damage) == MCOMP_OK)
             directory->count += entry->state != REGION_FREE;
     }
     return outcome;
@@ -141,7 +162,7 @@ static enum segment_outcome fill_image(const struct node *node, struct directory
     for (uint32_t page = 0; page < image->pages && outcome == SEGMENT_DONE; page++) {
         image->writes[page] = segment_page_writes(node->segment, page_offset(node, page));
         if (!can_reuse_page(image, old, page))
-            outcome = decode_page(node, image, page, may_sleep);
+            outcome = decode_page(node, directory, page, may_sleep, &image->damage);
     }
     if (outcome == SEGMENT_DONE)
         outcome = segment_read(node->segment, region_header_address(node->size), sizeof header, header, may_sleep);
@@ -153,8 +174,105 @@ static enum segment_outcome fill_image(const struct node *node, struct directory
     if (old)
         merge_unchanged(image, old);
     region_directory_index(directory);
+    region_directory_add_extents(directory);
     directory_extent_include(directory->header.slots);
     return SEGMENT_DONE;
+}
+
+/* ---- updating the spare image ---- */
+
+/** The current entries of the pages that have changed since an image was built. */
+struct patch {
+    struct region_directory directory;
+    uint32_t pages[PATCH_PAGES_MAX], page_count; /* In ascending order. */
+    struct region_entry entries[PATCH_PAGES_MAX * SLOTS_PER_PAGE];
+};
+
+/** Reads the changed pages, and updates the image's counters. Returns false if a new image must be built instead. */
+static bool read_patch(const struct node *node, struct directory_image *image,
+                       const uint8_t header[REGION_HEADER_BYTES], bool may_sleep, struct patch *patch)
+{
+    const struct region_directory *old = &image->directory;
+    struct region_directory *directory = &patch->directory;
+    uint8_t header_after[REGION_HEADER_BYTES];
+    struct err damage = {0};
+    *directory = (struct region_directory){
+        .grid_bytes = old->grid_bytes, .segment_bytes = old->segment_bytes, .entries = patch->entries};
+    if (image->damage.code != MCOMP_OK ||
+        region_header_decode(header, node->size, &directory->header, &damage) != MCOMP_OK ||
+        directory->header.slots != old->header.slots || directory->header.used < old->header.used)
+        return false;
+    uint32_t first_grown = directory->header.used > old->header.used ? old->header.used / SLOTS_PER_PAGE : UINT32_MAX;
+    image->pages = count_pages(directory->header.used);
+    for (uint32_t page = 0; page < image->pages; page++) {
+        uint64_t writes = segment_page_writes(node->segment, page_offset(node, page));
+        if (page < first_grown && writes == image->writes[page])
+            continue;
+        if (patch->page_count == PATCH_PAGES_MAX ||
+            decode_page(node, directory, page, may_sleep, &damage) != SEGMENT_DONE)
+            return false;
+        image->writes[page] = writes;
+        patch->pages[patch->page_count++] = page;
+    }
+    return damage.code == MCOMP_OK &&
+           segment_read(node->segment, region_header_address(node->size), sizeof header_after, header_after,
+                        may_sleep) == SEGMENT_DONE &&
+           memcmp(header_after, header, sizeof header_after) == 0;
+}
+
+static bool patch_covers(const struct patch *patch, uint32_t slot)
+{
+    uint32_t i = patch->page_count, page = slot / SLOTS_PER_PAGE;
+    if (i == 0 || page < patch->pages[0])
+        return false;
+    while (patch->pages[i - 1] > page)
+        i--;
+    return patch->pages[i - 1] == page;
+}
+
+/** Removes an entry from the patch if it has not changed. Returns false if the patch has no such entry. */
+static bool remove_if_unchanged(struct patch *patch, const struct region_entry *entry)
+{
+    uint8_t before[REGION_ENTRY_BYTES], after[REGION_ENTRY_BYTES];
+    for (size_t i = 0; i < patch->directory.count; i++) {
+        if (patch->entries[i].slot != entry->slot)
+            continue;
+        region_entry_encode(entry, before);
+        region_entry_encode(&patch->entries[i], after);
+        if (memcmp(before, after, sizeof before) != 0 || entry->is_protected != patch->entries[i].is_protected)
+            return false;
+        patch->entries[i] = patch->entries[--patch->directory.count];
+        return true;
+    }
+    return false;
+}
+
+static void apply_patch(struct region_directory *directory, struct patch *patch)
+{
+    for (size_t i = directory->count; i-- > 0;)
+        if (patch_covers(patch, region_get_extent(directory, i).slot) &&
+            !remove_if_unchanged(patch, &directory->entries[i]))
+            region_directory_remove(directory, i);
+    for (size_t i = 0; i < patch->directory.count; i++)
+        region_directory_insert(directory, &patch->entries[i]);
+    directory->header = patch->directory.header;
+}
+
+/** Returns the spare image, updated to this header, or NULL if that is not possible or not worthwhile. */
+static struct directory_image *update_spare(const struct node *node, const uint8_t header[REGION_HEADER_BYTES],
+                                            bool may_sleep)
+{
+    struct directory_image *image = take_spare(node->directory);
+    struct patch *patch = image ? calloc(1, sizeof *patch) : NULL;
+    if (patch && read_patch(node, image, header, may_sleep, patch)) {
+        apply_patch(&image->directory, patch);
+        memcpy(image->header, header, REGION_HEADER_BYTES);
+    } else {
+        directory_image_release(image);
+        image = NULL;
+    }
+    free(patch);
+    return image;
 }
 
 static enum segment_outcome try_acquire(const struct node *node, bool may_sleep, struct directory_image **image)
@@ -169,8 +287,11 @@ static enum segment_outcome try_acquire(const struct node *node, bool may_sleep,
         *image = old;
         return SEGMENT_DONE;
     }
-    struct directory_image *fresh = create_image(node, header);
-    outcome = fresh ? fill_image(node, fresh, old, may_sleep) : SEGMENT_UNDONE;
+    struct directory_image *fresh = update_spare(node, header, may_sleep);
+    if (!fresh) {
+        fresh = create_image(node, header);
+        outcome = fresh ? fill_image(node, fresh, old, may_sleep) : SEGMENT_UNDONE;
+    }
     directory_image_release(old);
     if (outcome != SEGMENT_DONE) {
         directory_image_release(fresh);
@@ -191,35 +312,35 @@ enum segment_outcome directory_cache_acquire(const struct node *node, bool may_s
     return outcome;
 }
 
-/* ---- copies ---- */
+/* ---- lending ---- */
 
-enum mcomp_status directory_image_copy(const struct directory_image *image, struct region_directory *directory,
-                                       struct err *err)
+static void release_lent_image(void *image)
 {
-    const struct region_directory *from = &image->directory;
-    *directory = (struct region_directory){
-        .grid_bytes = from->grid_bytes, .segment_bytes = from->segment_bytes, .header = from->header};
-    if (image->damage.code != MCOMP_OK) {
-        *err = image->damage;
-        return err->code;
-    }
-    directory->entries = reallocarray(NULL, from->header.slots + (size_t)1, sizeof *from->entries);
-    if (!directory->entries)
-        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the region directory");
-    directory->count = from->count;
-    directory->index = name_index_copy(from->index);
-    memcpy(directory->entries, from->entries, from->count * sizeof *from->entries);
-    return MCOMP_OK;
+    directory_image_release(image);
 }
 
-bool directory_cache_copy(const void *arg, const uint8_t header[REGION_HEADER_BYTES],
+enum mcomp_status directory_image_lend(struct directory_image *image, struct region_directory *directory,
+                                       struct err *err)
+{
+    *directory = image->directory;
+    directory->release = release_lent_image;
+    directory->lender = image;
+    if (image->damage.code == MCOMP_OK)
+        return MCOMP_OK;
+    *err = image->damage;
+    region_directory_free(directory);
+    return err->code;
+}
+
+bool directory_cache_lend(const void *arg, const uint8_t header[REGION_HEADER_BYTES],
                           struct region_directory *directory)
 {
     struct directory_image *image;
     struct err ignored;
-    bool is_copied = directory_cache_acquire(arg, true, &image) == SEGMENT_DONE &&
-                     memcmp(image->header, header, REGION_HEADER_BYTES) == 0 &&
-                     directory_image_copy(image, directory, &ignored) == MCOMP_OK;
+    if (directory_cache_acquire(arg, true, &image) != SEGMENT_DONE)
+        return false;
+    if (image->directory.index && memcmp(image->header, header, REGION_HEADER_BYTES) == 0)
+        return directory_image_lend(image, directory, &ignored) == MCOMP_OK;
     directory_image_release(image);
-    return is_copied;
+    return false;
 }

@@ -10,7 +10,7 @@
 #include "server/request/node.h"
 #include "storage/segment/segment.h"
 
-/** The directory at one moment. Immutable and reference-counted. */
+/** The directory at one moment. Reference-counted, and immutable while anyone but the cache has it. */
 struct directory_image {
     struct region_directory directory; /* The undamaged entries. The header is all zero unless it is valid. */
     uint8_t header[REGION_HEADER_BYTES];
@@ -30,12 +30,12 @@ MUST_CHECK enum segment_outcome directory_cache_acquire(const struct node *node,
                                                         struct directory_image **image);
 void directory_image_release(struct directory_image *image); /* Accepts NULL. */
 
-/** Copies the entries of an image. Owns and errors: as region_directory_read(). */
-MUST_CHECK enum mcomp_status directory_image_copy(const struct directory_image *image,
-                                                  struct region_directory *directory, struct err *err);
+/** Lends the entries of an image, and takes over the caller's reference. Errors: the image's damage. */
+MUST_CHECK enum mcomp_status directory_image_lend(struct directory_image *image, struct region_directory *directory,
+                                                  struct err *err);
 
-/** Implements region_cache.copy, with the node as `arg`. Blocks. */
-bool directory_cache_copy(const void *arg, const uint8_t header[REGION_HEADER_BYTES],
+/** Implements region_cache.lend, with the node as `arg`. Blocks. */
+bool directory_cache_lend(const void *arg, const uint8_t header[REGION_HEADER_BYTES],
                           struct region_directory *directory);
 
 #endif
