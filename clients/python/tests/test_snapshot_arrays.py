@@ -168,9 +168,11 @@ class SecureGrid(unittest.TestCase):
 
     def test_errors(self):
         for error, text, file, name in (
-            (mcomp.NotFound, "tabel", self.taken, "tabel"),
+            (mcomp.NotFound, "in this snapshot.*tabel", self.taken, "tabel"),
+            (TypeError, "a.region.info.name", self.taken, 7),
+            (mcomp.InvalidArgument, "only commands", "newest", "table"),
             (mcomp.NotFound, "snapshots\\(\\) lists", self.taken.name.replace("-0000", "-1111"), "table"),
-            (mcomp.InvalidArgument, "not the name of a snapshot", "/a/file.mcsnap", "table"),
+            (mcomp.InvalidArgument, "not the name of a snapshot.*mcomp.Snapshot", "/a/file.mcsnap", "table"),
             (mcomp.InvalidArgument, "fetch_snapshot", datetime.datetime.now(), "table"),
         ):
             self.assertRaisesRegex(error, text, self.grid.snapshot_array, file, name)

@@ -9,6 +9,7 @@ from typing import Any
 
 from .._data import record_types
 from .._data.regions import ENTRY_BYTES, HEADER, Directory
+from ..errors import NotFound
 
 PAGE_BYTES, WINDOW_BYTES = 4096, 262144
 COMPRESSION_NONE, COMPRESSION_ZSTD = 1, 2
@@ -62,7 +63,14 @@ async def find_array(header: Any, read: Callable[[int, int], Awaitable[bytes]], 
     size = header.segment_size * (header.initial_nodes or header.nodes)  # the region directory ends there
     directory = Directory(size, header.segment_size, await read(size - PAGE_BYTES, HEADER.size))
     directory.decode(await read(directory.address_of(directory.used - 1), directory.used * ENTRY_BYTES))
-    info = directory.find(name).info
+    if not isinstance(name, str):
+        raise TypeError(
+            f"the name of a region is a str, not {type(name).__name__}: for an array, use a.region.info.name"
+        )
+    try:
+        info = directory.find(name).info
+    except NotFound as error:
+        raise NotFound(f"in this snapshot, {error}") from None
     fields = record_types.find_fields(directory.regions(), info.name)
     if fields is not None:
         info = record_types.with_fields(info, await read(fields.address, fields.length))

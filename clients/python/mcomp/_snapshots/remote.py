@@ -6,6 +6,7 @@ from __future__ import annotations
 import collections
 import datetime
 import itertools
+import os
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -48,6 +49,12 @@ class RemoteSnapshot:
                 "a point in time has no file that could be read in parts: "
                 "call fetch_snapshot(), and open the result with mcomp.Snapshot"
             )
+        if isinstance(file, os.PathLike) or (isinstance(file, str) and os.path.basename(file) != file):
+            raise InvalidArgument(
+                f"{os.fspath(file)!r} is not the name of a snapshot: open a local file with mcomp.Snapshot"
+            )
+        if isinstance(file, str) and (file == "newest" or file.startswith("@")):
+            raise InvalidArgument(f"only commands take {file!r}: pass a label, or a file that snapshots() lists")
         name, _ = resolve_paths(await resolve_file(grid._options, file, timeout), "", grid.config.grid)
         nodes, header = await find_copies(grid._options, name, asyncio_timeout(timeout))
         return cls(grid, name, parse_header(header), nodes, timeout)
