@@ -68,11 +68,21 @@ void round_init(struct round *round, uint32_t seen)
     round->seen = seen;
 }
 
+/** A node that misses even the longest limit is down rather than slow, so later rounds do not hold the other nodes' writers that long again. */
+static uint32_t choose_scale(uint32_t misses)
+{
+    uint32_t scale = 1;
+    while (misses-- > 0 && scale <= ROUND_SCALE_MAX)
+        scale *= 2;
+    return scale <= ROUND_SCALE_MAX ? scale : 1;
+}
+
 void round_start(struct round *round, uint32_t number, uint32_t nodes, uint64_t now_ns, struct round_effects *effects)
 {
     MC_ASSERT(round->phase == ROUND_IDLE && number > round->seen && nodes >= 1 && nodes <= GRID_NODES_MAX);
     clear(effects);
-    *round = (struct round){.number = number, .nodes = nodes, .seen = number, .started_ns = now_ns};
+    *round = (struct round){.number = number, .nodes = nodes, .seen = number, .scale = choose_scale(round->misses), .misses = round->misses,
+                            .started_ns = now_ns};
     enter(round, ROUND_FREEZING, now_ns);
     send_phase(round, now_ns, effects);
 }
@@ -85,7 +95,7 @@ void round_see(struct round *round, uint32_t number)
 
 static bool freezing_is_over(const struct round *round, uint64_t now_ns)
 {
-    return round->phase == ROUND_FREEZING && now_ns >= round->phase_ns + ROUND_FREEZE_NS;
+    return round->phase == ROUND_FREEZING && now_ns >= round->phase_ns + round->scale * ROUND_FREEZE_NS;
 }
 
 void round_on_frozen(struct round *round, uint32_t node, uint64_t now_ns, struct round_effects *effects)
@@ -133,6 +143,7 @@ void round_on_cut(struct round *round, uint32_t node, bool done, uint64_t pause_
     if (first_missing(round) < round->nodes)
         return;
     round->cut_ns = now_ns;
+    round->misses = 0;
     enter(round, ROUND_COLLECTING, now_ns);
     for (uint32_t i = 0; i < round->nodes; i++)
         round->node[i].heard_ns = now_ns;
@@ -160,9 +171,13 @@ void round_on_captured(struct round *round, uint32_t node, uint64_t now_ns, stru
     effects->outcome = ROUND_COMMIT;
 }
 
-void round_on_failed(struct round *round, uint32_t node, const struct err *why, uint64_t now_ns UNUSED, struct round_effects *effects)
+void round_on_failed(struct round *round, uint32_t node, const struct err *why, uint64_t now_ns, struct round_effects *effects)
 {
     MC_ASSERT(node == UINT32_MAX || node < round->nodes);
+    if (node != UINT32_MAX && freezing_is_over(round, now_ns)) { /* A node gives up on its server just after the limit, which may be before the timer fires. */
+        round_on_time(round, now_ns, effects);
+        return;
+    }
     clear(effects);
     bool needed = node == UINT32_MAX || !round->node[node].captured;
     if (round->phase == ROUND_IDLE || !needed)
@@ -187,8 +202,8 @@ static uint64_t limit_of(const struct round *round, uint32_t node)
     if (!waits_for(round, node))
         return UINT64_MAX;
     switch (round->phase) {
-    case ROUND_FREEZING: return round->phase_ns + ROUND_FREEZE_NS;
-    case ROUND_CUTTING: return round->phase_ns + ROUND_CUT_NS;
+    case ROUND_FREEZING: return round->phase_ns + round->scale * ROUND_FREEZE_NS;
+    case ROUND_CUTTING: return round->phase_ns + round->scale * ROUND_CUT_NS;
     default: return round->node[node].heard_ns + ROUND_SILENCE_NS;
     }
 }
@@ -207,6 +222,7 @@ void round_on_time(struct round *round, uint64_t now_ns, struct round_effects *e
     clear(effects);
     for (uint32_t i = 0; i < round->nodes; i++) {
         if (now_ns >= limit_of(round, i)) {
+            round->misses += round->phase != ROUND_COLLECTING;
             discard(round, i, why_late(round->phase), effects);
             return;
         }

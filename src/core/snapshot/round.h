@@ -18,6 +18,8 @@
 #define ROUND_LEASE_NS 500000000ull     /* asked of the nodes */
 #define ROUND_REPEAT_NS 50000000ull     /* unanswered FREEZE and CUT are sent again */
 #define ROUND_SILENCE_NS 10000000000ull /* while collecting, a node that sends nothing for this long has failed */
+/* After a round has missed the limit for freezing or cutting, the next one doubles those two and the lease, up to this factor. */
+#define ROUND_SCALE_MAX 4u
 
 _Static_assert(ROUND_LEASE_NS >= ROUND_FREEZE_NS + ROUND_CUT_NS, "a node that froze at once still holds when the last CUT is sent");
 
@@ -33,6 +35,8 @@ struct round {
     uint32_t number;
     uint32_t nodes;
     uint32_t seen;            /* highest number heard of; for the next round */
+    uint32_t scale;           /* The factor of this round's limits for freezing and cutting, and of its lease. */
+    uint32_t misses;          /* Rounds that have missed those limits since the last cut. */
     uint64_t started_ns, phase_ns, repeat_ns;
     uint64_t frozen_ns, cut_ns, collected_ns; /* when each phase was through */
     uint64_t longest_pause_ns;
@@ -63,6 +67,12 @@ struct round_effects {
 void round_init(struct round *round, uint32_t seen);
 /** round is IDLE. number: from round_number_after(round->seen, …). nodes: all of the grid, this one among them. */
 void round_start(struct round *round, uint32_t number, uint32_t nodes, uint64_t now_ns, struct round_effects *effects);
+
+/** Returns the lease that this round's FREEZE asks for. */
+static inline uint64_t round_lease_ns(const struct round *round)
+{
+    return round->scale * ROUND_LEASE_NS;
+}
 
 /* Answers; those of other rounds are to be dropped by the caller (but their max_round is welcome to round_see), duplicates are not. */
 

@@ -140,7 +140,8 @@ static void done(struct runner *runner)
 /** What is asked of a node is asked once: connections lose nothing, and when one ends the round does too. */
 static void send_phase(struct runner *runner, uint32_t node, enum peer_op op)
 {
-    struct peer_call call = {.op = op, .round = runner->round.number, .lease_ms = (uint32_t)(ROUND_LEASE_NS / 1000000u), .node_count = runner->round.nodes};
+    struct peer_call call = {.op = op, .round = runner->round.number, .lease_ms = (uint32_t)(round_lease_ns(&runner->round) / 1000000u),
+                             .node_count = runner->round.nodes};
     if (!peers_await(runner->peers, node, op, call.round))
         (void)peers_send(runner->peers, node, &call); /* what cannot be sent now is sent again, or its time runs out */
 }

@@ -14,7 +14,7 @@
 #define MS 1000000ull
 #define NODES 3u
 
-_Static_assert(ROUND_LEASE_NS <= FREEZE_LEASE_NS_MAX, "nodes grant the lease that rounds ask for");
+_Static_assert(ROUND_LEASE_NS * ROUND_SCALE_MAX <= FREEZE_LEASE_NS_MAX, "nodes grant the lease that rounds ask for");
 
 struct leader {
     struct round round;
@@ -182,6 +182,43 @@ static void silent_node_fails_the_round(void **state)
     round_on_time(&leader.round, leader.now, &leader.effects);
     assert_discarded(&leader, 1, "answer the cut");
     assert_true(leader.effects.again);
+}
+
+/** Starts the next round, in which all nodes freeze after `delay_ns`. Returns true if that was in time. */
+static bool freezes_after(struct leader *leader, uint64_t delay_ns)
+{
+    round_start(&leader->round, round_number_after(leader->round.seen, 2), NODES, leader->now, &leader->effects);
+    leader->now += delay_ns;
+    for (uint32_t i = 0; i < NODES; i++)
+        frozen(leader, i);
+    for (uint32_t i = 0; i < NODES; i++)
+        cut(leader, i, true, 1);
+    bool is_cut = leader->round.phase == ROUND_COLLECTING;
+    round_on_failed(&leader->round, UINT32_MAX, &(struct err){.code = MCOMP_CANCELLED}, leader->now, &leader->effects);
+    return is_cut;
+}
+
+static void missed_limit_gives_the_next_rounds_more_time(void **state)
+{
+    (void)state;
+    struct leader leader = {0};
+    assert_false(freezes_after(&leader, 3 * ROUND_FREEZE_NS));
+    assert_false(freezes_after(&leader, 3 * ROUND_FREEZE_NS));
+    assert_true(freezes_after(&leader, 3 * ROUND_FREEZE_NS));
+    assert_int_equal(round_lease_ns(&leader.round), 4 * ROUND_LEASE_NS);
+    for (unsigned misses = 0; misses < 40; misses++) { /* A node that is down gets the longer limits only once. */
+        assert_false(freezes_after(&leader, 4 * ROUND_FREEZE_NS));
+        assert_int_equal(round_lease_ns(&leader.round), (misses < 3 ? 1u << misses : 1) * ROUND_LEASE_NS);
+    }
+}
+
+static void late_failure_counts_as_a_missed_limit(void **state)
+{
+    (void)state;
+    struct leader leader = freezing();
+    round_on_failed(&leader.round, 0, &(struct err){.code = MCOMP_UNAVAILABLE}, leader.now + ROUND_FREEZE_NS, &leader.effects);
+    assert_true(leader.effects.again);
+    assert_true(freezes_after(&leader, ROUND_FREEZE_NS));
 }
 
 static void late_cut_counts(void **state)
@@ -354,6 +391,8 @@ int main(void)
         cmocka_unit_test(whole_round),
         cmocka_unit_test(silent_nodes_are_asked_again),
         cmocka_unit_test(silent_node_fails_the_round),
+        cmocka_unit_test(missed_limit_gives_the_next_rounds_more_time),
+        cmocka_unit_test(late_failure_counts_as_a_missed_limit),
         cmocka_unit_test(late_cut_counts),
         cmocka_unit_test(refusal_ends_the_round_and_is_remembered),
         cmocka_unit_test(echo_of_a_repeated_freeze_is_no_refusal),
