@@ -297,6 +297,10 @@ class Structures(unittest.TestCase):
         with Grid(nodes=2, segment_size="8MiB", snapd=True) as grid, Connection(grid.port(0)) as first, Connection(grid.port(1)) as second:
             grid.mcomp("dict", "create", "visits", "--nodes", "all")
             grid.mcomp("region", "create", "jobs/mails", "1MiB")
+            grid.mcomp("region", "create", "dict/bare", "1MiB", "--node", 0, "--align", "64KiB")  # It has no header yet.
+            grid.mcomp("region", "create", "dict/lone", "1MiB", "--node", 0, "--align", "64KiB")  # It has no second part yet.
+            lone = {"address": json.loads(grid.mcomp("--json", "region", "show", "dict/lone").stdout)["address"], "length": 1 << 20}
+            self.assertEqual(first.call("open_part", part=lone, dict={"parts": 2})["status"], "OK")
             address = json.loads(grid.mcomp("--json", "region", "show", "dict-1/visits").stdout)["address"]
             self.assertEqual((first, second)[address >> 23].call("write", address=address, data=bytes(4096))["status"], "OK")
             grid.mcomp("snapshot", "now")
@@ -309,8 +313,10 @@ class Structures(unittest.TestCase):
                     stdout=subprocess.PIPE) as process:
                 try:
                     self.assertIn(b"read-only", process.stdout.readline())
-                    self.assertEqual(subprocess.check_output([program("mcomp"), "-c", past, "dict", "list", "visits"], timeout=PATIENCE_S), b"")
                     with mcomp.Grid(past, timeout=PATIENCE_S) as client:
+                        for name in ("visits", "bare", "lone"):
+                            self.assertEqual(subprocess.check_output([program("mcomp"), "-c", past, "dict", "list", name], timeout=PATIENCE_S), b"")
+                            self.assertEqual((dict(client.dict(name)), client.dict(name).get("key")), ({}, None))
                         self.assertRaisesRegex(mcomp.NotFound, "still being created", client.jobs("mails").counts)
                 finally:
                     process.terminate()

@@ -64,15 +64,21 @@ static bool read_directory(const struct snapshot_view *view, struct region_direc
            place_read_snapshot_directory(view->source, directory, view->err) == MCOMP_OK;
 }
 
-/** Returns true for a later part of a dictionary whose creator had not yet written its header. */
-static bool is_unwritten_part(const struct snapshot_view *view, const Mcomp__V1__Part *part, const uint8_t *header)
+/** Gives a part of a dictionary whose creator had not yet written its header an empty one. Returns false for others. */
+static bool init_unwritten_part(const struct snapshot_view *view, const Mcomp__V1__Part *part, uint8_t *header)
 {
     static const uint8_t zeros[DICT_HEADER_BYTES];
     struct region_directory directory;
-    if (!part->id || memcmp(header, zeros, sizeof zeros) != 0 || !read_directory(view, &directory))
+    struct region_parts parts;
+    if (memcmp(header, zeros, sizeof zeros) != 0 || !read_directory(view, &directory))
         return false;
     const struct region_entry *entry = region_find_overlap(&directory, part->address, part->address + 1, NULL);
-    bool is_part = entry && entry->info.address == part->address && region_part_number(&entry->info, NULL) > 0;
+    bool is_first = entry && strncmp(entry->info.name, REGION_DICT_PREFIX, sizeof REGION_DICT_PREFIX - 1) == 0 &&
+                    region_list_parts(&directory, entry->info.name, &parts, view->err) == MCOMP_OK;
+    bool is_part = entry && entry->info.address == part->address &&
+                   (is_first || region_part_number(&entry->info, NULL) > 0) &&
+                   dict_init_header(header, part->length, part->address, part->id ? part->id : entry->info.id,
+                                    &(struct dict_options){.parts = is_first ? parts.count : 0, .range = entry->range});
     region_directory_free(&directory);
     return is_part;
 }
@@ -89,8 +95,8 @@ static bool open_structure(const struct snapshot_view *view, const Mcomp__V1__Pa
     *structure = (struct stored_structure){.past = view, .address = part->address};
     if (read_bytes(view, part->address, sizeof head, head) != MCOMP_OK)
         return false;
-    structure->is_unwritten = kind == DICTIONARY_PLAIN && is_unwritten_part(view, part, head) &&
-                              dict_init_header(head, part->length, part->address, part->id, &(struct dict_options){0});
+    structure->is_unwritten =
+        (kind == DICTIONARY_PLAIN || kind == DICTIONARY_ANY) && init_unwritten_part(view, part, head);
     enum mcomp_status status = dict_parse_header(head, part->length, &structure->dict, view->err);
     if (status == MCOMP_NOT_FOUND)
         (void)err_set(view->err, status, "the structure was still being created: choose a later snapshot or time");
@@ -554,18 +560,18 @@ static bool count_blocks(const struct stored_structure *structure, struct struct
     return true;
 }
 
-/** Returns true for the first part of a dictionary whose creator had not yet created all its regions. */
-static bool lacks_parts(const struct stored_structure *first)
+/** Reduces a dictionary whose creator had not yet created all its regions to those that exist. It had no entries. */
+static void omit_missing_parts(struct stored_structure *first)
 {
     struct region_directory directory;
     struct region_parts parts;
     if (first->dict.parts <= 1 || !read_directory(first->past, &directory))
-        return false;
+        return;
     const struct region_entry *entry = region_find_overlap(&directory, first->address, first->address + 1, NULL);
-    bool is_lacking = entry && region_list_parts(&directory, entry->info.name, &parts, first->past->err) == MCOMP_OK &&
-                      !parts.is_ranged && parts.count < first->dict.parts;
+    if (entry && region_list_parts(&directory, entry->info.name, &parts, first->past->err) == MCOMP_OK &&
+        !parts.is_ranged && parts.count < first->dict.parts)
+        first->dict.parts = parts.count;
     region_directory_free(&directory);
-    return is_lacking;
 }
 
 bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__OpenPart *open,
@@ -579,11 +585,7 @@ bool snapshot_view_open_part(const struct snapshot_view *view, const Mcomp__V1__
                       "this is a table, which a served snapshot cannot read: restore it by name, also in another grid");
         return false;
     }
-    if (lacks_parts(&structure)) {
-        (void)err_set(view->err, MCOMP_NOT_FOUND,
-                      "the dictionary was still being created: choose a later snapshot or time");
-        return false;
-    }
+    omit_missing_parts(&structure);
     if (open->dict && structure.is_unwritten) {
         structure.dict.cache = open->dict->cache;
         structure.dict.range = (struct hash_range){open->dict->hash_first, open->dict->hash_last};
