@@ -14,6 +14,7 @@
 #include "server/migration/engine.h"
 #include "server/names/drop_fence.h"
 #include "server/names/local_directory.h"
+#include "server/names/saved_table.h"
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 #include "server/request/waiting.h"
@@ -54,13 +55,16 @@ struct name_fetcher {
     pthread_mutex_t lock; /* guards the fields below */
     pthread_cond_t changed;
     struct name_table *table; /* owned; only the thread replaces it */
-    bool is_discarded;        /* `table` is from before a restore */
-    bool is_active;           /* a table for patterns exists or is being fetched */
-    bool is_for_patterns;     /* `table` was fetched while users had patterns, so each reuse of memory updates it */
-    uint64_t table_epoch;     /* the region epoch at the start of the last successful fetch */
-    uint64_t unanswered_ns;   /* monotonic start of the first fetch since the last successful one, or 0 */
-    bool is_unreachable;      /* the last fetch found the directory's node unavailable */
-    uint64_t hold_until_ns;   /* when changes stop waiting for the overdue fetch; 0 if none has waited */
+    /* The previous server's table, until a fetch succeeds or the node is restored. It serves only recoveries, since the
+     * settings that gave its rights are unknown. Its version is 0 if there is none. Owned. */
+    struct region_listing inherited;
+    bool is_discarded;      /* `table` is from before a restore */
+    bool is_active;         /* a table for patterns exists or is being fetched */
+    bool is_for_patterns;   /* `table` was fetched while users had patterns, so each reuse of memory updates it */
+    uint64_t table_epoch;   /* the region epoch at the start of the last successful fetch */
+    uint64_t unanswered_ns; /* monotonic start of the first fetch since the last successful one, or 0 */
+    bool is_unreachable;    /* the last fetch found the directory's node unavailable */
+    uint64_t hold_until_ns; /* when changes stop waiting for the overdue fetch; 0 if none has waited */
     uint64_t memory_id;
     uint64_t started, requested, requested_for_reuse; /* numbers of fetches */
     uint64_t succeeded;                               /* the last fetch that got the current entries */
@@ -126,6 +130,7 @@ static bool publish(struct name_fetcher *fetcher, struct name_table *table, cons
     bool is_current = start->memory_id == fetcher->memory_id, was_discarded = fetcher->is_discarded,
          was_for_patterns = fetcher->is_for_patterns;
     if (is_current) {
+        region_listing_free(&fetcher->inherited);
         fetcher->table = table;
         fetcher->is_discarded = false;
         fetcher->is_for_patterns = start->has_patterns;
@@ -369,6 +374,13 @@ const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher)
     return fetcher->is_discarded || !fetcher->is_for_patterns ? NULL : fetcher->table;
 }
 
+const struct region_listing *name_fetcher_lock_listing(struct name_fetcher *fetcher)
+{
+    const struct name_table *table = name_fetcher_lock_table(fetcher);
+    const struct region_listing *listing = table ? &table->listing : &fetcher->inherited;
+    return listing->version ? listing : NULL;
+}
+
 const struct name_table *name_fetcher_lock_any_table(struct name_fetcher *fetcher)
 {
     pthread_mutex_lock(&fetcher->lock);
@@ -488,6 +500,7 @@ void name_fetcher_discard(struct name_fetcher *fetcher)
         return;
     LOCK_GUARD(&fetcher->lock);
     atomic_store(&fetcher->published, NULL);
+    region_listing_free(&fetcher->inherited);
     fetcher->is_discarded = true;
     fetcher->is_unreachable = false;
     fetcher->memory_id++;
@@ -516,6 +529,10 @@ struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *option
     fetcher->first_epoch = segment_region_epoch(node->segment);
     fetcher->may_have_old_regions = !segment.created || segment.restoring || node->journal || node->config->copies > 1;
     random_fill(&fetcher->memory_id, sizeof fetcher->memory_id);
+    /* Only with patterns does each reuse of memory wait for a fetch, which replaces the inherited table. */
+    fetcher->is_active = saved_table_take(node, &fetcher->inherited) && rights_use_patterns();
+    if (!fetcher->is_active)
+        region_listing_free(&fetcher->inherited);
     pthread_mutex_init(&fetcher->lock, NULL);
     clock_cond_init(&fetcher->changed);
     return fetcher;
@@ -547,6 +564,11 @@ void name_fetcher_free(struct name_fetcher *fetcher)
 {
     if (!fetcher)
         return;
+    const struct region_listing *listing = name_fetcher_lock_listing(fetcher);
+    if (listing)
+        saved_table_write(fetcher->options.node, listing);
+    name_fetcher_unlock_table(fetcher);
+    region_listing_free(&fetcher->inherited);
     name_table_free(fetcher->table);
     pthread_cond_destroy(&fetcher->changed);
     pthread_mutex_destroy(&fetcher->lock);

@@ -48,6 +48,10 @@ const struct name_table *name_fetcher_get_table(const struct name_fetcher *fetch
 const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher);
 void name_fetcher_unlock_table(struct name_fetcher *fetcher);
 
+/** Like name_fetcher_lock_table(), for a recovery. Until the first fetch succeeds, it returns the entries that the
+ *  previous server has saved. */
+const struct region_listing *name_fetcher_lock_listing(struct name_fetcher *fetcher);
+
 /** Like name_fetcher_lock_table(), with or without patterns. For display only. */
 const struct name_table *name_fetcher_lock_any_table(struct name_fetcher *fetcher);
 

@@ -67,9 +67,9 @@ static enum execute_result list_own_table(const struct executor *executor, const
 {
     const struct node *node = executor->node;
     Mcomp__V1__ListRegionsResult result = MCOMP__V1__LIST_REGIONS_RESULT__INIT;
-    const struct name_table *table = name_fetcher_lock_table(node->names);
-    bool exists = table && table->listing.version,
-         is_built = exists && build_result(executor, request->full->list_regions, &table->listing, &result);
+    const struct region_listing *listing = name_fetcher_lock_listing(node->names);
+    bool exists = listing != NULL,
+         is_built = exists && build_result(executor, request->full->list_regions, listing, &result);
     name_fetcher_unlock_table(node->names);
     if (!exists)
         return reply_fail(node, request, reply, MCOMP_NOT_FOUND, "the node has no name table");

@@ -5,8 +5,10 @@ marker may reach the other user. test/unit/restore checks the same rules in many
 
 import json
 import os
+import signal
 import subprocess
 import unittest
+from pathlib import Path
 
 from lib import case
 from lib.durable import DurableGrid
@@ -250,6 +252,33 @@ class DirectoryNode(RecoveryTestCase):
         self.assertEqual(self.grid.mcomp("read", address, 64 * KIB).stdout, self.marked("pay:plain", 64 * KIB))
         with self.grid.connect_as("root", DIRECTORY_NODE) as node:  # an operator may ask only for a node's own table
             self.assertEqual(node.call("list_regions")["status"], "PERMISSION_DENIED")
+
+    def test_the_table_outlasts_clean_restarts(self):
+        self.open_grid()
+        address = self.reuse_after_snapshot()
+        self.lose(DIRECTORY_NODE)
+        for _ in range(2):
+            self.grid.kill(0, signal.SIGTERM)
+            self.grid.start(0)
+        self.assertEqual(self.recover(), "")
+        self.assertEqual(
+            {name: region["suspect"] for name, region in self.regions().items()},
+            {"pay:new": False, "shop:stays": False, "shop:restored": False},
+        )
+        self.assertEqual(self.read("pay:new"), self.marked("pay:new", 64 * KIB))
+        self.assert_denied("shop", "read", address, 8)
+
+    def test_a_saved_table_is_only_for_the_next_server(self):
+        self.open_grid()
+        self.create("shop:first", 64 * KIB)
+        self.grid.kill(0, signal.SIGTERM)
+        path = next(Path(self.grid.config).parent.rglob("*.0.names"))
+        stale = path.read_bytes()
+        self.grid.start(0)
+        self.reuse_after_snapshot()
+        path.write_bytes(stale)
+        self.lose_directory_and_table()
+        self.assertIn("node 0 could not report its regions", self.recover())
 
     def test_without_a_table_the_regions_are_suspect(self):
         self.open_grid()
