@@ -93,9 +93,14 @@ void round_see(struct round *round, uint32_t number)
         round->seen = number;
 }
 
+static uint64_t freeze_limit_ns(const struct round *round)
+{
+    return round->phase_ns + round->scale * ROUND_FREEZE_NS;
+}
+
 static bool freezing_is_over(const struct round *round, uint64_t now_ns)
 {
-    return round->phase == ROUND_FREEZING && now_ns >= round->phase_ns + round->scale * ROUND_FREEZE_NS;
+    return round->phase == ROUND_FREEZING && now_ns >= freeze_limit_ns(round);
 }
 
 void round_on_frozen(struct round *round, uint32_t node, uint64_t now_ns, struct round_effects *effects)
@@ -202,7 +207,7 @@ static uint64_t limit_of(const struct round *round, uint32_t node)
     if (!waits_for(round, node))
         return UINT64_MAX;
     switch (round->phase) {
-    case ROUND_FREEZING: return round->phase_ns + round->scale * ROUND_FREEZE_NS;
+    case ROUND_FREEZING: return freeze_limit_ns(round);
     case ROUND_CUTTING: return round->phase_ns + round->scale * ROUND_CUT_NS;
     default: return round->node[node].heard_ns + ROUND_SILENCE_NS;
     }

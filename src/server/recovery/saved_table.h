@@ -6,8 +6,8 @@
  *  in between, since that needs a new epoch from a running server. It is not synced, because the segment would not
  *  outlast a reboot either. These functions block on file I/O, and ignore errors: without the file, a recovery marks
  *  the node's regions as suspect. They do nothing on the directory's node, or with two copies. */
-#ifndef SERVER_NAMES_SAVED_TABLE_H
-#define SERVER_NAMES_SAVED_TABLE_H
+#ifndef SERVER_RECOVERY_SAVED_TABLE_H
+#define SERVER_RECOVERY_SAVED_TABLE_H
 
 #include "client/regions/listing.h"
 #include "server/request/node.h"

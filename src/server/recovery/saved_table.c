@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "server/names/saved_table.h"
+#include "server/recovery/saved_table.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
