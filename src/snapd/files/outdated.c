@@ -23,6 +23,31 @@ struct abandoned_rounds outdated_find_abandoned(const struct snapd *snapd, const
     return (struct abandoned_rounds){0, count && entries[0].round <= found.back_round ? found.back_round : 0};
 }
 
+bool outdated_lacks_restored_data(const struct snapd *snapd, struct restore_watch *watch)
+{
+    const struct config *config = snapd->config;
+    struct segment_found found;
+    struct snapshot_entry *entries;
+    size_t count;
+    struct err ignored; /* A round reports it. */
+    if (segment_find(config->grid, snapd_memory(snapd), &found, NULL) != MCOMP_OK || !found.whole || !found.back_file)
+        return false;
+    if (watch->file != found.back_file || watch->round != found.back_round) {
+        *watch = (struct restore_watch){.file = found.back_file, .round = found.back_round};
+        return false;
+    }
+    if (watch->is_checked)
+        return false;
+    watch->is_checked = true;
+    if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &ignored) != MCOMP_OK)
+        return true;
+    bool is_saved = count > 0 && entries[0].round > found.back_round;
+    for (size_t i = 0; i < count; i++)
+        is_saved |= snapshot_entry_has_identity(&entries[i], found.back_file);
+    free(entries);
+    return !is_saved;
+}
+
 static void check_age(struct snapd *snapd, const struct snapshot_entry *entry, char warning[ERR_TEXT_BYTES])
 {
     char failure[ERR_TEXT_BYTES], text[2 * ERR_TEXT_BYTES], age[UNITS_TEXT_BYTES], interval[UNITS_TEXT_BYTES];

@@ -20,6 +20,18 @@ static inline bool outdated_is_abandoned(struct abandoned_rounds rounds, uint32_
     return rounds.after < round && round <= rounds.last;
 }
 
+/** The state of outdated_lacks_restored_data(). Zero-initialize it. */
+struct restore_watch {
+    uint64_t file; /* This and `round` identify the last restore that was seen. */
+    uint32_t round;
+    bool is_checked;
+};
+
+/** Returns true, once for each restore, if this node has neither the restored file nor a later snapshot. Call it
+ *  periodically. It reports a restore only at the second call that sees it, so that a client which takes a snapshot
+ *  itself goes first. It then blocks on the snapshot directory. */
+bool outdated_lacks_restored_data(const struct snapd *snapd, struct restore_watch *watch);
+
 /** Returns true if the file is abandoned. Sets `warning` as described for PullResult.warning. */
 bool outdated_check_file(struct snapd *snapd, const char *name, char warning[ERR_TEXT_BYTES]);
 

@@ -16,6 +16,7 @@
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
 #include "snapd/files/listing.h"
+#include "snapd/files/outdated.h"
 #include "snapd/labels/labeler.h"
 #include "snapd/past/marker.h"
 #include "snapd/round/runner.h"
@@ -25,6 +26,7 @@
 #define REQUEST_ROUNDS_TWOFOLD 7u /* the same where a node may be about to change to its other process: with the pauses that takes 3 s at least */
 #define BUSY_ROUNDS 128u    /* roughly this many rounds count towards RoundStatus.busy_percent */
 #define LOOK_NS 200000000u  /* between two looks at who serves a node that has two processes */
+#define RESTORE_POLL_NS 2000000000u /* The interval between checks for restored data that no snapshot has. */
 #define STOP_NS 1000000000u /* how long the last messages to the nodes may take */
 
 struct director {
@@ -49,6 +51,8 @@ struct director {
     struct board_state board;
     uint64_t done_ns;            /* when the last round was completed, or the process started */
     uint64_t busy_ns, elapsed_ns; /* decaying sums of the rounds' durations, and of the times from one round to the next */
+    struct restore_watch restore_watch;
+    uint64_t restore_poll_ns;    /* When to check for a restore again. */
     bool stopping;
     uint64_t stop_ns;            /* when it ends at the latest */
 };
@@ -381,6 +385,22 @@ static bool awaits_leader(const struct director *director)
     return director->waiting.first && !takes_snapshots(director) && is_deputy(director) && peers_await(&director->peers, 0, PEER_PING, 0);
 }
 
+/** Returns true if this process looks out for restores now. Without periodic snapshots, scripts may rely on which files exist. */
+static bool watches_restores(const struct director *director)
+{
+    return director->schedule.interval_ns > 0 && takes_snapshots(director) && !director->stopping && !runner_is_running(&director->runner) &&
+           !marker_is_busy(&director->marker);
+}
+
+/** Brings the next periodic snapshot forward after a restore of a file from elsewhere, since a recovery could not get that data back. */
+static void check_for_restore(struct director *director, uint64_t now_ns)
+{
+    if (!watches_restores(director) || now_ns < director->restore_poll_ns)
+        return;
+    director->restore_poll_ns = now_ns + RESTORE_POLL_NS;
+    director->schedule.owed |= outdated_lacks_restored_data(director->snapd, &director->restore_watch);
+}
+
 static void arm(struct director *director, uint64_t now_ns)
 {
     uint64_t next_ns = runner_next_ns(&director->runner);
@@ -390,6 +410,8 @@ static void arm(struct director *director, uint64_t now_ns)
         next_ns = earliest(next_ns, leader_next_ns(&director->leader));
     if (!director->stopping && !marker_is_busy(&director->marker))
         next_ns = earliest(next_ns, schedule_next_ns(&director->schedule, director->waiting.first && !awaits_leader(director)));
+    if (watches_restores(director))
+        next_ns = earliest(next_ns, director->restore_poll_ns);
     if (director->config->copies > 1)
         next_ns = earliest(next_ns, now_ns + LOOK_NS);
     next_ns = earliest(next_ns, marker_next_ns(&director->marker, now_ns));
@@ -427,6 +449,7 @@ static void due_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UN
             ping(director);
         note_leadership(director);
         update_deputy(director);
+        check_for_restore(director, now_ns);
         if (!marker_is_busy(&director->marker) && schedule_due(&director->schedule, takes_snapshots(director), director->waiting.first, now_ns))
             start_round(director, now_ns);
         if (!takes_snapshots(director) && director->waiting.first && !runner_is_running(&director->runner) && !awaits_leader(director))

@@ -12,9 +12,10 @@ from pathlib import Path
 from lib import case
 from lib.grid import Grid
 from lib.memory_loss import lose_memory, start_on_new_machine
+from lib.python_client import mcomp
 from lib.replicated import ReplicatedGrid
 from lib.snapshots import directory, take
-from lib.waiting import wait_until
+from lib.waiting import PATIENCE_S, wait_until
 
 K = 1 << 20
 
@@ -59,6 +60,20 @@ class BeforeNextSnapshot(unittest.TestCase):
                 wait_until(lambda: grid.mcomp("status", check=False).returncode == 0, what="the automatic recovery")
                 self.assertEqual(read_image(grid), expected)
                 grid.start_snapd()
+
+    def test_leader_saves_what_a_library_has_restored(self) -> None:
+        with (
+            Grid(nodes=2, segment_size=K, snapd=True) as source,
+            Grid(nodes=2, segment_size=K, snapd=True, snapshot='interval = "24h"') as grid,
+        ):
+            expected = fill(source, b"from elsewhere")
+            with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+                client.restore_snapshot(Path(snapshot(source)))
+            wait_until(lambda: list(Path(directory(grid)).glob("*.mcsnap")), what="a snapshot")
+            lose_memory(grid, 0, 1)
+            grid.start()
+            wait_until(lambda: grid.mcomp("status", check=False).returncode == 0, what="the automatic recovery")
+            self.assertEqual(read_image(grid), expected)
 
     def test_restore_of_a_nodes_own_file_deletes_no_snapshot(self) -> None:
         with Grid(nodes=2, segment_size=K, snapd=True, snapshot='interval = "24h"  keep = 2') as grid:
