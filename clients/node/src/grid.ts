@@ -174,12 +174,13 @@ export class Grid extends EventEmitter {
         this.size = config.segmentSize * BigInt(config.nodes.length);
         this.timeoutMs = checkTimeout(timeoutMs);
         const nodes = new NodeTable(config);
+        const calls: Context["calls"] = new TimedList(() => this.context.windows.exemptBlockedTime());
         this.context = {
             config, isKnown: config.segmentSize > 0n, clientName, program: options.clientName ?? basename(process.argv[1] ?? process.argv0),
             identity: Identity.of(config, certificates, files),
             connectTimeoutMs: checkTimeout(connectTimeoutMs, "connectTimeoutMs"), firstMemory: sameMemory ? new Map() : undefined, retryWrites,
-            segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls: new TimedList(), attempts: new List(),
-            windows: new Windows((ms) => this.context.calls.all().forEach((call) => call.postpone(ms))),
+            segmentSize: config.segmentSize, initialSize: this.size, epochs: new Epochs(), calls, attempts: new List(),
+            windows: new Windows(calls),
             turns: new LineLocks(), throttles: new Map(), nodes,
             strictValues: Boolean(strictValues ?? true), protectStructures: Boolean(protectStructures ?? true),
             strictNames: Boolean(strictNames ?? true),

@@ -236,6 +236,22 @@ test("bursts", (context) =>
             for (const {status} of await closed) assert.equal(status, "CANCELLED");
         });
 
+        await run("the default timeout does not run while the event loop is blocked", (grid) =>
+            withFastClock(2 * PATIENCE, async (block) => {
+                const word = NODE_BYTES + WORDS - 320;
+                await transfer(grid, -256);
+                let calls: Promise<unknown> | undefined;
+                await whileStopped(1, async () => {
+                    calls = Promise.all([grid.read(word, 8), grid.fetchAdd(word, 1), transfer(grid, -256)]);
+                    const own = failure(grid.read(word, 8, {timeoutMs: 1000})); // its timer also checks the others
+                    await grid.read(WORDS, 8);
+                    block();
+                    assert.equal((await own).status, "DEADLINE_EXCEEDED");
+                });
+                await calls;
+            }),
+        );
+
         await run("the default timeout does not run while calls start, or those ahead succeed", (grid) =>
             withFastClock(PATIENCE / (4 * CALLS_MAX), async (step) => {
                 const entries = grid.dict("slow"),

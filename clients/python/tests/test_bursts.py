@@ -221,6 +221,26 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
         self.assertEqual({type(one) for one in found}, {bytes})
         self.assertIsInstance(own, mcomp.TimedOut)
 
+    async def test_default_timeout_does_not_run_while_the_loop_is_blocked(self):
+        """The clock jumps, as if a task had blocked the loop, while the calls wait for a node."""
+        skipped, real_now = [0.0], time.monotonic
+        grid = await self.open()
+        entries = grid.dict("blocked", nodes=2)
+        await entries.put_many({str(i): i for i in range(8)})
+        await transfer(grid, -384)
+        with mock.patch("time.monotonic", lambda: real_now() + skipped[0]):
+            with support.stopped(self.real.servers[1]):
+                word = NODE_BYTES + WORDS - 320
+                puts = [entries.put(str(i), 0) for i in range(8)]
+                calls = asyncio.gather(grid.fetch_add(word, 1), grid.read(word, 8), transfer(grid, -384), *puts)
+                own = asyncio.ensure_future(grid.read(word, 8, timeout=PATIENCE_S))
+                await grid.fetch_add(WORDS, 0)
+                skipped[0] += 2 * PATIENCE_S
+                with self.assertRaises(mcomp.TimedOut):
+                    await own
+            await calls
+            await grid.close()
+
     async def test_node_that_is_down_delays_only_its_own_calls(self):
         grid = await self.open(timeout=math.inf)
         entries = grid.dict("halves", nodes=2)

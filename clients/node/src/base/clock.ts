@@ -16,6 +16,11 @@ export class TimedList<Item extends Timed<Item>> extends List<Item> {
     private timer: NodeJS.Timeout | undefined;
     private firesAt = Infinity;
 
+    /** `beforeFiring` may move the items' wake-up times. */
+    constructor(private readonly beforeFiring?: () => void) {
+        super();
+    }
+
     /** Ensures that the timer fires no later than `at`. */
     wakeBy(at: number): void {
         if (at >= this.firesAt) return;
@@ -25,6 +30,7 @@ export class TimedList<Item extends Timed<Item>> extends List<Item> {
     }
 
     private fire(): void {
+        this.beforeFiring?.();
         const time = now();
         this.firesAt = Infinity;
         for (const item of this.all()) {

@@ -138,6 +138,7 @@ export abstract class Call<Result> implements Timed<Call<unknown>> {
             if (this.context.calls.first)
                 this.context.windows.beginBurst();
             this.context.calls.add(this as Call<unknown>);
+            this.context.windows.watchEventLoop();
             hold();
             this.wakeBy(this.deadline);
             if (this.signal?.aborted) {

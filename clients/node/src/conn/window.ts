@@ -8,10 +8,13 @@
 import {callAt, now} from "../base/context.js";
 import {McompError, type Why} from "../base/errors.js";
 import {List, type Listed} from "../base/lists.js";
+import type {Call} from "./call.js";
 
 export const CALLS_MAX = 256;
 export const STALL_MS = 100;
 const IDLE_WINDOWS_MIN = 64; // idle windows retained for reuse
+const HEARTBEAT_MS = 250; // interval between checks that the event loop is running
+const BLOCKED_MIN_MS = 100; // the event loop counts as blocked if such a check is this late
 const BURST_MIN_MS = 20; // a shorter time for starting calls counts toward their timeouts
 
 /** Returns the key of a narrower window, or undefined if that is not known yet. */
@@ -148,7 +151,7 @@ export class Window {
 export class Windows {
     /** The latest `succeededAt` of any window. */
     succeededAt = -Infinity;
-    /** When the program last finished starting calls, if that took long. */
+    /** When the program last finished starting calls or blocking the event loop, if that took long. */
     burstEndedAt = -Infinity;
     /** The number of transactions with bytes that wait in the window for steps. */
     queuedCommits = 0;
@@ -157,9 +160,15 @@ export class Windows {
     private readonly byKey = new Map<string, Window>();
     private sweepSize = IDLE_WINDOWS_MIN;
     private burstAt = Infinity;
+    private heartbeatAt = Infinity;
 
-    /** `postpone` extends the default timeouts of all calls by this many milliseconds. */
-    constructor(private readonly postpone: (ms: number) => void) {}
+    constructor(private readonly calls: List<Call<unknown>>) {}
+
+    /** Extends the default timeouts of all calls by this many milliseconds. */
+    private postpone(ms: number): void {
+        for (const call of this.calls.all()) call.postpone(ms);
+        this.burstEndedAt = now();
+    }
 
     /** Returns the window of a node's requests. */
     ofNode(node: number): Window {
@@ -197,8 +206,27 @@ export class Windows {
         if (this.burstAt === Infinity) return;
         const ms = now() - this.burstAt;
         this.burstAt = Infinity;
-        if (ms < BURST_MIN_MS) return;
-        this.postpone(ms);
-        this.burstEndedAt = now();
+        if (ms >= BURST_MIN_MS) this.postpone(ms);
     };
+
+    /** Call this when a call starts. While the event loop is blocked, calls can do nothing, such as follow a failover,
+     *  so the default timeout must not run meanwhile. */
+    watchEventLoop(): void {
+        if (this.heartbeatAt < Infinity) return;
+        this.heartbeatAt = now() + HEARTBEAT_MS;
+        setTimeout(() => {
+            this.exemptBlockedTime();
+            this.heartbeatAt = Infinity;
+            if (this.calls.first) this.watchEventLoop();
+        }, HEARTBEAT_MS).unref();
+    }
+
+    /** Extends the default timeouts by the time that the heartbeat is overdue. Call this before a timeout is checked. */
+    exemptBlockedTime(): void {
+        const time = now(),
+            ms = time - this.heartbeatAt;
+        if (ms < BLOCKED_MIN_MS) return;
+        this.heartbeatAt = time;
+        this.postpone(ms);
+    }
 }

@@ -228,6 +228,7 @@ export class Attempt implements TxnOwner, Listed<Attempt> {
         this.timerAt = Infinity;
         if (!this.context.attempts.has(this))
             return;
+        this.context.windows.exemptBlockedTime();
         if (this.coordinator.phase === "voting" && now() >= this.coordinator.voteEnd)
             this.parts.forEach((_, i) => this.withdrawVote(i)); // what was never sent makes the outcome certain
         this.coordinator.onTime(now());
