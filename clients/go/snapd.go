@@ -54,19 +54,17 @@ func (g *Grid) takeSnapshot(ctx context.Context, request *snapRequest) (*Snapsho
 	for moves := 0; fail == nil; moves++ {
 		var file *SnapshotFile
 		next := 0
-		if file, next, fail = g.requestSnapshot(ctx, leader, request); file != nil {
+		if file, next, fail = g.requestSnapshot(ctx, leader, request, moves < redirectsMax); file != nil {
 			return file, nil
-		}
-		if fail == nil && moves == redirectsMax {
-			fail = failf(Unavailable, "the snapshot processes do not agree about who leads: try again")
 		}
 		leader = next
 	}
 	return nil, fail.within(ctx).of("take_snapshot", nil, nil)
 }
 
-// requestSnapshot asks the leader to take a snapshot. If it returns neither a file nor an error, next is the new leader.
-func (g *Grid) requestSnapshot(ctx context.Context, leader int, request *snapRequest) (file *SnapshotFile, next int, fail *Error) {
+// requestSnapshot asks the leader to take a snapshot. If it returns neither a file nor an error, next is the new leader. That happens only with
+// mayRetry, so that the last attempt reports its own error.
+func (g *Grid) requestSnapshot(ctx context.Context, leader int, request *snapRequest, mayRetry bool) (file *SnapshotFile, next int, fail *Error) {
 	order, fail := g.openSnapd(ctx, leader, failoverTimeout)
 	if fail != nil {
 		return nil, 0, fail
@@ -85,13 +83,13 @@ func (g *Grid) requestSnapshot(ctx context.Context, leader int, request *snapReq
 		fail = reason
 	}
 	if fail != nil {
-		if fail.Status == Unavailable && order.hasPartner {
+		if fail.Status == Unavailable && order.hasPartner && mayRetry {
 			next, fail = g.findLeader(ctx)
 		}
 		return nil, next, fail
 	}
 	reported := response.GetTakeSnapshot()
-	if response.Status != snapStatus_STATUS_OK && reported != nil && (int(reported.Leader) != leader || order.hasPartner) &&
+	if mayRetry && response.Status != snapStatus_STATUS_OK && reported != nil && (int(reported.Leader) != leader || order.hasPartner) &&
 		int(reported.Leader) < g.TotalNodes() {
 		return nil, int(reported.Leader), nil
 	}

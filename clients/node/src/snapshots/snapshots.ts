@@ -155,18 +155,14 @@ export class Snapshots {
     /** Asks the leader to take a snapshot, following leader changes. */
     async take(label: string | undefined): Promise<SnapshotInfo> {
         let node: number | undefined;
-        for (let changes = 0; changes <= LEADER_CHANGES_MAX; changes++) {
+        for (let changes = 0; ; changes++) {
             node ??= await this.findLeader();
             const taken = await this.withConnections([node, node], (main, monitor) =>
-                this.requestSnapshot(main, monitor, label),
+                this.requestSnapshot(main, monitor, label, changes < LEADER_CHANGES_MAX),
             );
             if (typeof taken === "object") return taken;
             node = taken;
         }
-        throw new McompError({
-            status: "UNAVAILABLE",
-            text: "the snapshot processes do not agree about who leads: try again",
-        });
     }
 
     /** Requests a snapshot on `main`, and polls `monitor` to check that a slow leader is still alive. */
@@ -182,13 +178,15 @@ export class Snapshots {
         return taking;
     }
 
-    /** Returns the snapshot, or the leader's number if the request must be repeated there. */
+    /** Returns the snapshot, or the leader's number if the request must be repeated there. Without `mayRetry`, the
+     *  cause for that is an error. */
     private async requestSnapshot(
         main: SnapdConnection,
         monitor: SnapdConnection,
         label: string | undefined,
+        mayRetry: boolean,
     ): Promise<SnapshotInfo | number> {
-        const mayFailOver = Boolean(this.context.nodes.listed[main.node]?.config.secondSnapshotAddress);
+        const mayFailOver = mayRetry && Boolean(this.context.nodes.listed[main.node]?.config.secondSnapshotAddress);
         const op: Op =
             label === undefined ? {case: "takeSnapshot", value: {}} : {case: "takeLabeled", value: {name: label}};
         let response: Response;
@@ -202,7 +200,7 @@ export class Snapshots {
         if (
             status !== Status.OK &&
             result.case === "takeSnapshot" &&
-            (mayFailOver || result.value.leader !== main.node)
+            (mayFailOver || (mayRetry && result.value.leader !== main.node))
         )
             return result.value.leader;
         const {file: name, header} = main.checkResult(response, "takeSnapshot"),
