@@ -20,6 +20,8 @@ import (
 	"time"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -117,7 +119,7 @@ func marshalValue(value any, isStrict bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	walk := valueWalk{findsOpaque: isStrict && bytes.Contains(text, []byte("{}"))}
+	walk := valueWalk{isStrict: isStrict}
 	err = walk.check(reflect.ValueOf(&value).Elem(), 0)
 	if isStrict && err == nil && walk.needsScan {
 		err = scanJSON(text, nil)
@@ -146,8 +148,8 @@ func marshalValue(value any, isStrict bool) ([]byte, error) {
 type valueWalk struct {
 	// Literals of large numbers, and of negative zero. json.Marshal writes such floats like integers, with digits that other languages would take as exact.
 	floats, integers map[string]bool
-	// If findsOpaque is set, a struct whose data is all omitted is an error. The check is slow, and needed only if the text contains {}.
-	findsOpaque bool
+	// If isStrict is set, an unexported field that holds data is an error.
+	isStrict bool
 	// needsScan is set by the walk if it cannot vouch for the text, because a part supplies its own or is deeply nested.
 	needsScan bool
 }
@@ -214,6 +216,32 @@ func opaqueError(t reflect.Type) error {
 		"If only its pointer has that method, pass a pointer", t)
 }
 
+func unexportedError(t reflect.Type, field string) error {
+	if !hasExportedFields(t) {
+		return opaqueError(t)
+	}
+	return fmt.Errorf("the field %s of %s is not exported, and would be lost: export it, or tag it with `json:\"-\"` to leave it out", field, t)
+}
+
+// holdsData reports whether anything is lost when a value of this type, or its unexported fields, are not stored. That is not so for functions, channels,
+// locks, and the caches in messages of protocol buffers.
+func holdsData(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	switch t.Kind() {
+	case reflect.Func, reflect.Chan:
+		return false
+	case reflect.Struct:
+		if t.PkgPath() == "sync" {
+			return t.Name() == "Map"
+		}
+		isMessage := t.NumField() > 0 && t.Field(0).Type == reflect.TypeFor[protoimpl.MessageState]()
+		return !isMessage || !hasExportedFields(t)
+	}
+	return true
+}
+
 func (w *valueWalk) recordNumber(v reflect.Value) {
 	switch {
 	case v.CanFloat():
@@ -266,9 +294,6 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 			err = w.check(entry.Value(), depth)
 		}
 	case reflect.Struct:
-		if w.findsOpaque && !hasExportedFields(v.Type()) && v.Type().PkgPath() != "sync" && !v.IsZero() {
-			return opaqueError(v.Type())
-		}
 		err = w.checkFields(v, depth)
 	default:
 		w.recordNumber(v)
@@ -283,11 +308,13 @@ func (w *valueWalk) checkFields(v reflect.Value, depth int) (err error) {
 	}
 	for i := 0; err == nil && i < v.NumField(); i++ {
 		switch field, value := v.Type().Field(i), v.Field(i); {
-		case !isEncoded(field):
+		case field.Tag.Get("json") == "-":
 		case field.Anonymous && field.Tag.Get("json") == "" && reflect.Indirect(value).Kind() == reflect.Struct:
 			err = w.checkFields(reflect.Indirect(value), depth+1)
-		default:
+		case field.IsExported() || field.Anonymous && reflect.Indirect(value).Kind() == reflect.Struct:
 			err = w.check(value, depth)
+		case w.isStrict && !value.IsZero() && holdsData(field.Type) && holdsData(v.Type()):
+			err = unexportedError(v.Type(), field.Name)
 		}
 	}
 	return err

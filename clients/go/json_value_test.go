@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 )
 
 type attachment struct {
@@ -21,6 +23,8 @@ type attachment struct {
 	Extra   any    `json:",omitempty"`
 	Skipped string `json:"-"`
 	private string
+	cached  string `json:"-"`
+	onSave  func()
 }
 
 // guarded has data, but only in a private field.
@@ -50,7 +54,8 @@ func TestValuesThatJSONChangesAreRefused(t *testing.T) {
 		bytes.NewBufferString("x"), struct{ Sum big.Int }{*big.NewInt(7)}, &guarded{count: 1}, []*guarded{{count: 1}}, Expire(time.Hour),
 		struct{ *bytes.Buffer }{bytes.NewBufferString("x")}, map[string]error{"a": errors.New("x")},
 		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)},
-		[]streamedJSON{{"1e999"}}} {
+		[]streamedJSON{{"1e999"}}, attachment{Name: "a", private: "b"}, []any{&attachment{private: "b"}}, struct{ guarded }{guarded{count: 1}},
+		struct{ Name string; named }{"a", "b"}} {
 		if encoded, err := strict.encodeValue(value); err == nil || err.Status != InvalidArgument {
 			t.Errorf("%#v is stored as %v (%v)", value, encoded, err)
 		}
@@ -62,11 +67,14 @@ func TestValuesThatJSONChangesAreRefused(t *testing.T) {
 }
 
 func TestJSONEncoding(t *testing.T) {
+	locked, message := new(guarded), &pbPart{Id: 7}
+	locked.Lock()
+	proto.Size(message) // fills its private caches
 	for _, c := range []struct {
 		value any
 		json  string
 	}{
-		{attachment{Name: "\ufffd", Content: []byte{0, 255}, Skipped: "\xff", private: "\xff"}, "{\"Name\":\"\ufffd\",\"Content\":\"AP8=\"}"},
+		{attachment{Name: "\ufffd", Content: []byte{0, 255}, Skipped: "\xff", cached: "\xff", onSave: func() {}}, "{\"Name\":\"\ufffd\",\"Content\":\"AP8=\"}"},
 		{[]any{float64(1 << 60), int64(1<<60 + 1), "1152921504606847000", 3.0}, `[1152921504606847000.0,1152921504606846977,"1152921504606847000",3]`},
 		{[]any{1e18, int64(1e18), math.Copysign(0, -1)}, `[1000000000000000000,1000000000000000000,-0.0]`},
 		{[]any{big.NewInt(7), time.Unix(0, 0).UTC(), struct{}{}, nil, (*cart)(nil)}, `[7,"1970-01-01T00:00:00Z",{},null,null]`},
@@ -75,8 +83,9 @@ func TestJSONEncoding(t *testing.T) {
 			*guarded
 			Tags map[string]int
 			Idle *guarded
-		}{&guarded{count: 1}, map[string]int{}, new(guarded)}, `{"Tags":{},"Idle":{}}`},
+		}{locked, map[string]int{}, new(guarded)}, `{"Tags":{},"Idle":{}}`},
 		{[]any{streamedJSON{"7"}, appendedText{"x"}}, `[7,"x"]`},
+		{message, `{"id":7}`},
 		{(*[]byte)(nil), "null"},
 		{json.Number("123456789012345678901234567890"), "123456789012345678901234567890"},
 	} {
