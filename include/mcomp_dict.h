@@ -115,9 +115,9 @@ struct mcomp_dict_options {
 
 struct mcomp_dict; /* thread-safe */
 
-/** Dictionaries, job queues and logs refuse text that is not UTF-8, and invalid JSON, with INVALID_ARGUMENT. Pass 0 to
- *  store such values unchanged through this handle, and 1 to restore the default. Other languages may read them as
- *  bytes. Call it before other threads use the grid. */
+/** Dictionaries, job queues and logs refuse text that is not UTF-8, invalid JSON, and a Unix time in milliseconds as
+ *  an expiry or delay, with INVALID_ARGUMENT. Pass 0 to accept these through this handle, and 1 to restore the default.
+ *  Other languages may read such values as bytes. Call it before other threads use the grid. */
 MCOMP_API void mcomp_set_strict_values(mcomp_t *grid, int strict);
 
 /** Opens a dictionary or cache. `options` may be NULL.

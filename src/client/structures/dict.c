@@ -19,6 +19,7 @@
     2u /* longest pause after an update's first conflict; it doubles with each further one \
         */
 #define UPDATE_PAUSE_LAST_MS 64u
+#define YEAR_MS (UINT64_C(365) * 24 * 3600 * 1000)
 
 /* ---- values ---- */
 
@@ -84,6 +85,22 @@ enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err)
 {
     if (!is_valid_key_length(key_bytes))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the key has %zu bytes: use 1 to %u", key_bytes, KEY_BYTES_MAX);
+    return MCOMP_OK;
+}
+
+static inline bool is_unix_time(uint64_t ms)
+{
+    if (__builtin_expect(ms <= 10 * YEAR_MS, 1))
+        return false;
+    uint64_t now_ms = clock_utc_ns() / 1000000u;
+    return ms + YEAR_MS > now_ms && ms < now_ms + 5 * YEAR_MS;
+}
+
+enum mcomp_status dict_check_duration(const char *name, uint64_t ms, struct err *err)
+{
+    if (is_unix_time(ms))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "%s looks like a Unix time, but must be a duration: subtract the current time", name);
     return MCOMP_OK;
 }
 
@@ -187,6 +204,8 @@ static ALWAYS_INLINE enum mcomp_status check_arguments(const struct mcomp_dict *
     if (step->has_version && (step->if_absent || step->if_present))
         return err_set(err, MCOMP_INVALID_ARGUMENT,
                        "a put has both a version and another condition: use only one of them");
+    if (is_unix_time(step->expire_ms) && dict->grid->strict_values)
+        return dict_check_duration("expire_ms", step->expire_ms, err);
     return is_put ? check_value(dict, &step->value, err) : MCOMP_OK;
 }
 

@@ -341,6 +341,8 @@ static void group_keys(struct batch_call *call, const struct batch_group *old, u
 static enum mcomp_status check_items(const struct batch_call *call, size_t count)
 {
     struct err err;
+    if (call->dict->grid->strict_values && dict_check_duration("expire_ms", call->expire_ms, &err) != MCOMP_OK)
+        return region_set_error(&(struct region_call){.error = call->error}, &err);
     for (size_t i = 0; i < count; i++) {
         enum mcomp_status status = dict_check_key_length(call->keys[i].bytes, &err);
         if (status == MCOMP_OK && call->values) {

@@ -174,6 +174,9 @@ static enum mcomp_status check_step(const struct mcomp_jobs *jobs, const struct 
     struct err err;
     if (is_put(step) && dict_check_value(&jobs->structure, &step->value, &err) != MCOMP_OK)
         return set_error(error, &err);
+    if (step->delay_ms && jobs->structure.grid->strict_values &&
+        dict_check_duration("delay_ms", step->delay_ms, &err) != MCOMP_OK)
+        return set_error(error, &err);
     return step->kind == JOBS_PUT_UNIQUE ? jobs_check_key(step->key.bytes, error) : MCOMP_OK;
 }
 

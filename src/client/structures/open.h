@@ -66,6 +66,10 @@ MUST_CHECK enum mcomp_status dict_check_value_size(const struct mcomp *grid, con
                                                    struct err *err);
 MUST_CHECK enum mcomp_status dict_check_value_syntax(const struct wire_value *value, struct err *err);
 
+/** Checks that an expiry or delay is not a Unix time in milliseconds. `name` is that of the parameter. Errors:
+ *  INVALID_ARGUMENT. */
+MUST_CHECK enum mcomp_status dict_check_duration(const char *name, uint64_t ms, struct err *err);
+
 /** Checks the length of a dictionary key. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status dict_check_key_length(size_t key_bytes, struct err *err);
 

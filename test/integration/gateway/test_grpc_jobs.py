@@ -10,6 +10,7 @@ import json
 import math
 import re
 import signal
+import time
 import zlib
 
 from lib import case
@@ -318,6 +319,7 @@ class Methods(JobsCase):
             ("PutJob", {**put, "dedup_key": "k" * 257}, "dedup_key has 257 bytes"),
             ("PutJob", {**put, "dedup_key": "k", "binary_dedup_key": b"k"}, "both set"),
             ("PutJob", {**put, "delay_ms": forever}, "delay_ms .* hundred years"),
+            ("PutJob", {**put, "delay_ms": int(time.time() * 1000)}, "delay_ms looks like a Unix time"),
             ("PutJob", {**put, "period_ms": 1000}, "without dedup_key"),
             ("PutJob", {**put, "dedup_key": "k", "period_ms": 1000, "delay_ms": 1}, "period_ms and delay_ms"),
             ("TakeJob", {"queue": queue, "lease_ms": 999}, "lease_ms is 999"),

@@ -70,6 +70,13 @@ static void test_types(void)
         EXPECT(MCOMP_OK, get(one, "x", &value));
         CHECK(value_equals(&value, malformed[i]));
     }
+    const uint64_t deadline_ms = ((uint64_t)time(NULL) + 60) * 1000;
+    const struct mcomp_value number = mcomp_integer(1);
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_put(one, "x", 1, number, deadline_ms, MCOMP_PUT_ALWAYS, NULL, T, &error));
+    CHECK(strstr(error.text, "Unix time"));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_dict_renew(one, "x", 1, deadline_ms, NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT,
+           mcomp_dict_put_many(one, &(struct mcomp_key){"x", 1}, &number, 1, deadline_ms, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, put(one, "", mcomp_integer(1)));
     EXPECT(MCOMP_INVALID_ARGUMENT,
            mcomp_dict_put(one, longest, 1025, mcomp_integer(1), 0, MCOMP_PUT_ALWAYS, NULL, T, &error));

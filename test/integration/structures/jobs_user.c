@@ -65,6 +65,7 @@ static void test_types(void)
     }
     EXPECT(MCOMP_INVALID_ARGUMENT,
            mcomp_jobs_put(one, mcomp_bytes(MCOMP_VALUE_DATA, longest, sizeof longest), 0, NULL, T, &error));
+    EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_put(one, all[0], (uint64_t)time(NULL) * 1000, NULL, T, &error));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_put(one, mcomp_bytes(MCOMP_VALUE_NONE, NULL, 0), 0, NULL, T, NULL));
     EXPECT(MCOMP_INVALID_ARGUMENT, mcomp_jobs_put(one, mcomp_integer(1), UINT64_MAX, NULL, T, &error));
     CHECK(has_counts(one, 0, 0, sizeof all / sizeof *all, 0));

@@ -26,7 +26,7 @@ enum mcomp_status change_set_ttl(struct change *change, const char *field, int64
 {
     change->step.expire_ms = (uint64_t)ttl_ms;
     if (change->step.expire_ms <= DICT_EXPIRE_MS_MAX)
-        return MCOMP_OK;
+        return dict_check_duration(field, change->step.expire_ms, err);
     return err_set(err, MCOMP_INVALID_ARGUMENT,
                    "%s is %" PRId64 ", which is more than a hundred years: use 0 for a key that does not expire", field,
                    ttl_ms);

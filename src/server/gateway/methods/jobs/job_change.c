@@ -33,7 +33,7 @@ enum mcomp_status job_check_dedup_key(size_t bytes, struct err *err)
 static enum mcomp_status check_duration(const char *field, int64_t ms, struct err *err)
 {
     if ((uint64_t)ms <= DICT_EXPIRE_MS_MAX)
-        return MCOMP_OK;
+        return dict_check_duration(field, (uint64_t)ms, err);
     return err_set(err, MCOMP_INVALID_ARGUMENT,
                    "%s is %" PRId64 ", which is more than a hundred years: give a duration in milliseconds", field, ms);
 }
