@@ -454,6 +454,15 @@ class Dictionaries(unittest.TestCase):
 
         asyncio.run(run())
 
+    def test_limiters_with_two_periods_cannot_share_a_key(self) -> None:
+        self.open(nodes=1)
+        short, long = self.grid.limiter("logins", 5, per=1e5), self.grid.limiter("logins", 10, per=1e6)
+        self.assertTrue(long.allow("ana") and short.allow("ana") and short.allow("ana") and long.allow("bo"))
+        with self.assertRaisesRegex(mcomp.FailedPrecondition, "give each limiter its own name"):
+            long.allow("ana")
+        long.reset("ana")
+        self.assertTrue(long.allow("ana"))
+
     def test_limiter_blocks_until_the_period_ends(self) -> None:
         self.open(nodes=1)
         logins = self.grid.limiter("logins", 3, per=1e6)

@@ -188,6 +188,38 @@ void limiter_allow(const struct dict_step *step, const struct dict_entry *before
     (step->kind == DICT_ALLOW_STRICT ? allow_by_window : allow_by_bucket)(step, before, now_us, after, result);
 }
 
+/* ---- changes of the period ---- */
+
+/** Returns the first millisecond in which the state has no effect any more. */
+static uint64_t state_end_ms(const uint8_t *state)
+{
+    return le64_get(state) / US_PER_MS + 1;
+}
+
+static uint64_t guard_time_ms(const struct dict_entry *state)
+{
+    uint64_t end_ms = state_end_ms(state->value.data);
+    return state->expiry_ms > end_ms ? state->expiry_ms - end_ms : 0;
+}
+
+uint64_t limiter_expiry_ms(const struct dict_step *step, const struct dict_entry *before,
+                           const struct limiter_state *after)
+{
+    uint64_t end_ms = state_end_ms(after->data), guard_end_min_ms = end_ms + step->period_ms + 1;
+    if (!before)
+        return end_ms;
+    bool shortens = le64_get(before->value.data) > before->version + step->period_ms * US_PER_MS;
+    if (before->expiry_ms >= guard_end_min_ms)
+        return shortens || guard_time_ms(before) > 0 ? before->expiry_ms : end_ms;
+    return shortens ? guard_end_min_ms : end_ms;
+}
+
+bool limiter_has_lost_calls(const struct dict_step *step, const struct dict_entry *state)
+{
+    uint64_t guard_ms = guard_time_ms(state);
+    return guard_ms > 0 && guard_ms <= step->period_ms;
+}
+
 void dict_peek(const struct dict_step *step, const struct dict_entry *state, uint64_t now_us,
                struct dict_step_result *result)
 {

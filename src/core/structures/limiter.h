@@ -4,7 +4,11 @@
  *
  *  The state is the value of an entry of type DICT_LIMIT. Its first 8 bytes are the time at which the whole limit is
  *  available again. A sliding window continues with its records, oldest first: the time (8 bytes) and the count (4
- *  bytes) of each call that was allowed in the last period. */
+ *  bytes) of each call that was allowed in the last period.
+ *
+ *  The entry normally expires as soon as the whole limit is available. A call that shortens the period discards history,
+ *  so a limiter with the old period would allow too much. To detect such a limiter, the entry then lives on for a guard
+ *  time that is longer than the new period, but not than the old one. */
 #ifndef CORE_STRUCTURES_LIMITER_H
 #define CORE_STRUCTURES_LIMITER_H
 
@@ -20,5 +24,12 @@ struct limiter_state {
  *  other one, so that callers of both together get no more than a token bucket allows. */
 void limiter_allow(const struct dict_step *step, const struct dict_entry *before, uint64_t now_us,
                    struct limiter_state *after, struct dict_step_result *result);
+
+/** Returns the expiry time of the entry that stores `after`. The arguments are those of an allowed limiter_allow(). */
+uint64_t limiter_expiry_ms(const struct dict_step *step, const struct dict_entry *before,
+                           const struct limiter_state *after);
+
+/** Returns true if callers with a shorter period have discarded calls that the step would have to count. */
+bool limiter_has_lost_calls(const struct dict_step *step, const struct dict_entry *state);
 
 #endif

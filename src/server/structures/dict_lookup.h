@@ -81,6 +81,9 @@ static inline void dict_lookup_init(struct dict_lookup *lookup, const struct exe
 /** Sets *err to DATA_LOSS for damaged bytes at this segment offset. */
 void dict_lookup_set_damaged(const struct executor *executor, uint64_t offset, struct err *err);
 
+/** Sets the error for DICT_MIXED_PERIODS. */
+void dict_lookup_set_mixed_periods(struct err *err);
+
 /** Parses a region's header, and checks that its id and kind match `structure`. */
 MUST_CHECK enum mcomp_status dict_lookup_parse_header(const struct structure_ref *structure, const uint8_t *header,
                                                       struct dict *dict, struct err *err);

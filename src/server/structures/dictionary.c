@@ -189,6 +189,8 @@ static enum step_result run_step(struct segment_step *step, const uint8_t *bytes
     context->lookup.is_full = status == DICT_NO_SPACE;
     if (status == DICT_DAMAGED)
         dict_lookup_set_damaged(context->lookup.executor, (uint64_t)(block - bytes), context->lookup.err);
+    if (status == DICT_MIXED_PERIODS)
+        dict_lookup_set_mixed_periods(context->lookup.err);
     if (context->lookup.is_full && context->lookup.is_out_of_space) {
         change->refusal = DICT_FULL;
         status = DICT_REFUSED;

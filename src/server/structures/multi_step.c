@@ -640,6 +640,8 @@ static enum step_result eval_step(struct txn_context *context, struct step_state
         context->full = access;
     if (status == DICT_DAMAGED)
         dict_lookup_set_damaged(context->executor, access->block->offset, context->err);
+    if (status == DICT_MIXED_PERIODS)
+        dict_lookup_set_mixed_periods(context->err);
     return status == DICT_DONE ? STEP_DONE : status == DICT_REFUSED ? STEP_REFUSED : STEP_NOTHING;
 }
 

@@ -117,6 +117,35 @@ static void a_shorter_period_applies_at_once(void **state)
     }
 }
 
+/** Two limiters share a key. The longer one may fail, but must not allow more than its limit. */
+static void two_periods_on_one_key_are_refused(void **state UNUSED)
+{
+    for (uint8_t modes = 0; modes < 8; modes++) {
+        struct dict_step fast = {.kind = modes & 1 ? DICT_ALLOW_STRICT : DICT_ALLOW,
+                                 .key = &modes,
+                                 .key_bytes = 1,
+                                 .count = 1,
+                                 .limit = 5,
+                                 .period_ms = modes & 4 ? 1000 : PERIOD_MS / 4};
+        struct dict_step slow = fast;
+        slow.kind = modes & 2 ? DICT_ALLOW_STRICT : DICT_ALLOW;
+        slow.limit = 3;
+        slow.period_ms = PERIOD_MS;
+        uint64_t now_us = NOW_US + modes * 10 * PERIOD_US;
+        assert_int_equal(region_execute(&region, &slow, now_us), DICT_DONE);
+        for (int i = 0; i < 3; i++) { /* The shorter period never fails. */
+            now_us += 3 * SECOND_US;
+            assert_int_equal(region_execute(&region, &fast, now_us), DICT_DONE);
+            assert_true(region.answer.allowed);
+            assert_int_equal(region_execute(&region, &slow, now_us + 1), DICT_MIXED_PERIODS);
+            if (!(modes & 4))
+                break;
+        }
+        assert_int_equal(region_execute(&region, &slow, now_us + 2 * PERIOD_US), DICT_DONE);
+        assert_true(region.answer.allowed);
+    }
+}
+
 static void other_values_are_refused(void **state)
 {
     (void)state;
@@ -261,6 +290,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
         cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
         cmocka_unit_test_setup_teardown(a_shorter_period_applies_at_once, open_region, close_region),
+        cmocka_unit_test_setup_teardown(two_periods_on_one_key_are_refused, open_region, close_region),
         cmocka_unit_test_setup_teardown(alternating_modes_share_the_whole_limit, open_region, close_region),
         cmocka_unit_test_setup_teardown(mixed_callers_get_what_a_bucket_allows, open_region, close_region),
         cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
