@@ -164,6 +164,25 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
         found = await asyncio.gather(*(transfer(grid, -64) for _ in range(COUNT)))
         self.assertEqual([one.adds[1] for one in found], list(range(COUNT)))
 
+    async def test_transactions_on_one_and_two_nodes_keep_their_order(self):
+        grid = await self.open()
+
+        def commit(i):
+            one = grid.transaction().add(WORDS - 448, 1)
+            return (one.add(NODE_BYTES + WORDS + 64 * i, 1) if i // 3 % 2 else one).commit()
+
+        tasks = [asyncio.ensure_future(commit(i)) for i in range(COUNT)]
+        await asyncio.sleep(0)
+        tasks.pop(COUNT // 2).cancel()
+        self.assertEqual([one.adds[0] for one in await asyncio.gather(*tasks)], list(range(COUNT - 1)))
+        with support.stopped(self.real.servers[1]):
+            fresh = await self.open(timeout=math.inf)
+            stuck = asyncio.ensure_future(fresh.transaction().add(WORDS - 448, 1).add(NODE_BYTES + WORDS, 1).commit())
+            await asyncio.sleep(0)
+            await fresh.transaction().add(WORDS - 448, 1).commit(timeout=PATIENCE_S)
+        await stuck
+        self.assertEqual(grid._commit_order.lines, {})
+
     def count_requests(self):
         with mcomp.Grid(self.real.config, timeout=PATIENCE_S) as grid:
             return sum(stats.count.count for node in range(2) for stats in grid.stats(node))

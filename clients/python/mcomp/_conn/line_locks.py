@@ -19,7 +19,7 @@ from .._base.units import DefaultTimeout
 from .throttle import CONFLICTS_MAX, Throttle
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from .._txn.plan import Plan
 
@@ -27,6 +27,21 @@ LINE_BITS = 6  # nodes lock 64-byte lines
 LINES_MAX = 32  # for a long range, lock only this many lines at each end
 # ignore a holder after this long, so that an unresponsive node does not block transactions on other nodes
 HOLD_MAX_S = 1.0
+
+
+def map_lines(ranges: Iterable[tuple[int, int, bool]]) -> dict[int, bool]:
+    """Maps each line of the (address, length, is changed) ranges to true if any of them changes it."""
+    found: dict[int, bool] = {}
+    for address, length, is_changed in ranges:
+        first, last = address >> LINE_BITS, (address + length - 1) >> LINE_BITS
+        lines = (
+            range(first, last + 1)
+            if last - first < 2 * LINES_MAX
+            else (*range(first, first + LINES_MAX), *range(last - LINES_MAX + 1, last + 1))
+        )
+        for line in lines:
+            found[line] = is_changed or found.get(line, False)
+    return found
 
 
 class LineLockRequest:
@@ -48,7 +63,7 @@ class LineLockRequest:
 
     def __init__(self, plan: Plan, on_grant: Callable[[], object]) -> None:
         self.on_grant = on_grant
-        self.lines: dict[int, bool] = {}  # maps a line to true if the lock is exclusive
+        self.lines = map_lines(plan.ranges())  # maps a line to true if the lock is exclusive
         self.granted, self.since = False, 0.0  # `since` is when it got its lines, and then when it got its slot
         self.nodes = plan.get_throttle_key()
         self.throttle: Throttle | None = None  # set once it has its lines
@@ -56,15 +71,6 @@ class LineLockRequest:
         self.over = False
         self.succeeded = False  # set before leave() if the transaction got its response
         self.advanced_at = -math.inf  # when a request ahead last succeeded
-        for address, length, exclusive in plan.ranges():
-            first, last = address >> LINE_BITS, (address + length - 1) >> LINE_BITS
-            lines = (
-                range(first, last + 1)
-                if last - first < 2 * LINES_MAX
-                else (*range(first, first + LINES_MAX), *range(last - LINES_MAX + 1, last + 1))
-            )
-            for line in lines:
-                self.lines[line] = exclusive or self.lines.get(line, False)
 
     def extend(self, deadline: float, timeout: float) -> float:
         """Returns the deadline of the call. The default timeout restarts whenever a request ahead succeeds."""
