@@ -55,7 +55,10 @@ func TestValuesThatJSONChangesAreRefused(t *testing.T) {
 		struct{ *bytes.Buffer }{bytes.NewBufferString("x")}, map[string]error{"a": errors.New("x")},
 		json.RawMessage(`"\ud800"`), json.RawMessage(`"\ud800\u0041"`), json.RawMessage(`"` + cut + `"`), []json.RawMessage{[]byte(`"\udc00"`)},
 		[]streamedJSON{{"1e999"}}, attachment{Name: "a", private: "b"}, []any{&attachment{private: "b"}}, struct{ guarded }{guarded{count: 1}},
-		struct{ Name string; named }{"a", "b"}} {
+		struct {
+			Name string
+			named
+		}{"a", "b"}} {
 		if encoded, err := strict.encodeValue(value); err == nil || err.Status != InvalidArgument {
 			t.Errorf("%#v is stored as %v (%v)", value, encoded, err)
 		}

@@ -6,9 +6,9 @@
  *  available again. A sliding window continues with its records, oldest first: the time (8 bytes) and the count (4
  *  bytes) of each call that was allowed in the last period.
  *
- *  The entry normally expires as soon as the whole limit is available. A call that shortens the period discards history,
- *  so a limiter with the old period would allow too much. To detect such a limiter, the entry then lives on for a guard
- *  time that is longer than the new period, but not than the old one. */
+ *  The entry normally expires as soon as the whole limit is available. A call that shortens the period discards
+ * history, so a limiter with the old period would allow too much. To detect such a limiter, the entry then lives on for
+ * a guard time that is longer than the new period, but not than the old one. */
 #ifndef CORE_STRUCTURES_LIMITER_H
 #define CORE_STRUCTURES_LIMITER_H
 

@@ -114,7 +114,9 @@ class CommitOrder:
         end, is_default = time.monotonic() + timeout, isinstance(timeout, DefaultTimeout)
         progress, stalls = self._get_progress(lines), 0
         while barriers and stalls < STALL_CHECKS:
-            seconds = HOLD_MAX_S / STALL_CHECKS if is_default else min(HOLD_MAX_S / STALL_CHECKS, end - time.monotonic())
+            seconds = (
+                HOLD_MAX_S / STALL_CHECKS if is_default else min(HOLD_MAX_S / STALL_CHECKS, end - time.monotonic())
+            )
             if seconds <= 0:
                 text = f"timed out after {timeout:.6g} s waiting for earlier transactions on the same bytes; nothing was sent"
                 raise TimedOut(text, spans=not_done())
