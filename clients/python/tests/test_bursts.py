@@ -260,6 +260,19 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
             await calls
             await grid.close()
 
+    async def test_queued_calls_on_a_region_follow_a_restart(self):
+        """Only the calls that are sent before the region has been validated again are repeated."""
+        count, grid = 16 * window.CALLS_MAX, await self.open()
+        region = await grid.create_region("restarted", 8, node=1)
+        for call in (lambda: region.fetch_add(0, 1), lambda: region.write(0, bytes(8))):
+            await call()
+            self.real.kill(1)
+            self.real.start(1)
+            await grid.stats(0)
+            before = self.count_requests()
+            await asyncio.gather(*(call() for _ in range(count)))
+            self.assertLess(self.count_requests() - before, 1.6 * count)
+
     async def test_node_that_is_down_delays_only_its_own_calls(self):
         grid = await self.open(timeout=math.inf)
         entries = grid.dict("halves", nodes=2)

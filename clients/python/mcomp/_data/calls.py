@@ -41,6 +41,7 @@ class Call(Generic[T]):
     window: Hashable = None  # the key of its window, if window_key() cannot derive it
     flight: Any = None  # the work of another call, if it only waits for that
     is_follow_up = False  # an earlier request of the same call has passed a window
+    epoch_source: tuple[Any, Any, Any] | None = None  # the arguments for epochs.renew(), if it is a call on a region
     delay = 0.0  # seconds for which the default timeout did not run
 
     def __init__(self, changed: Iterable[tuple[int, int]], start: Callable[[Engine, float], Op], value: Callable[[Op], T],

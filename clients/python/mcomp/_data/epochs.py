@@ -59,13 +59,21 @@ def are_stale(region: RegionBase, epochs: Epochs) -> bool:
     return not epochs.items() <= region.grid._options.region_epochs.items()
 
 
+def renew(region: RegionBase, extents: Ranges, epochs: dict[int, int]) -> None:
+    """Updates the epochs of a call that has waited, if the region has been validated again meanwhile. Otherwise the
+    node would refuse each queued call once after a restart."""
+    if are_stale(region, epochs):
+        epochs.update(get_cached_epochs(region, extents) or ())
+
+
 def confirm(region: RegionBase, extents: Ranges) -> Steps[Epochs]:
     """Checks that the region still exists, unless its epochs on the nodes of these ranges are current, and returns
     those epochs. Raises NotFound, or OutOfRange if a restored snapshot made the region shorter."""
     epochs = get_cached_epochs(region, extents)
     if epochs is None:
         nodes = {node for extent in extents for node, _, _ in region.grid.config.by_node(*extent)}
-        epochs = yield from run_shared(("confirm", id(region), *sorted(nodes)), _reload_entry(region, nodes))
+        shared = yield from run_shared(("confirm", id(region), *sorted(nodes)), _reload_entry(region, nodes))
+        epochs = dict(shared)  # renew() may change it
         for address, length in extents:
             region.address(address - region.info.address, length)
     return epochs
@@ -114,7 +122,9 @@ def fetch(region: RegionBase, address: int, length: int) -> Steps[bytes]:
     while True:
         epochs = get_cached_epochs(region, extents) or (yield from confirm(region, extents))
         try:
-            value: bytes = yield read(region.grid.config, address, length, epochs)
+            call = read(region.grid.config, address, length, epochs)
+            call.epoch_source = region, extents, epochs
+            value: bytes = yield call
             return value
         except Aborted as error:  # a node's epoch has changed: validate again
             retries = yield from retries.pause(error)
@@ -138,7 +148,9 @@ def transfer(
         ranges = prepared.extents if prepared else [(address, len(view)) for address, view in extents]
         epochs = get_cached_epochs(region, ranges) or (yield from confirm(region, ranges))
         try:
-            yield prepared.call(epochs) if prepared else transfer_call(region.grid.config, extents, write, epochs)
+            call = prepared.call(epochs) if prepared else transfer_call(region.grid.config, extents, write, epochs)
+            call.epoch_source = region, ranges, epochs
+            yield call
             return
         except Aborted as error:
             # the write also lost its connection, so its outcome is unknown and it must not be retried
@@ -177,7 +189,7 @@ def execute(region: RegionBase, extents: Ranges, build_call: Callable[[], Call[T
         epochs = get_cached_epochs(region, extents) or (yield from confirm(region, extents))
         call = build_call()
         assert call.plan is not None
-        call.plan.epochs = epochs
+        call.plan.epochs, call.epoch_source = epochs, (region, extents, epochs)
         try:
             value: T = yield call
             return value
