@@ -41,6 +41,7 @@ struct change {
     struct region_spans excluded;
     uint64_t generation; /* of the directory at the last admission; 0 before the first */
     uint64_t next_id;    /* of the same directory */
+    size_t entries;      /* of the same directory */
     enum shortage shortage;
     const struct config_user *quota_user; /* the user who has LACKS_QUOTA or LACKS_NAME */
     bool has_whole_log;                   /* the last attempt gave a log its capacity, although it could start small */
@@ -152,6 +153,7 @@ static enum mcomp_status admit(void *arg, const struct region_directory *directo
         change->runner->report_conflict(change->runner->arg);
     change->generation = directory->header.generation;
     change->next_id = directory->header.next_id;
+    change->entries = directory->count;
     if (changed && !old && region_is_placeholder(changed)) { /* it holds no data, and counts for nobody */
         change->excluded.count = 0;
         region_rules_add_private_pages(&change->excluded, change->config, directory, NULL);
@@ -664,7 +666,9 @@ static void refresh_name_tables(const struct change *change)
 {
     const struct mcomp_region_info *info = &change->result->entry.info;
     uint64_t segment = change->config->segment_size;
-    for (uint64_t node = info->address / segment; info->id && node * segment < info->address + info->bytes; node++) {
+    if (!info->id || !change->runner->may_refresh(change->runner->arg, change->entries))
+        return;
+    for (uint64_t node = info->address / segment; node * segment < info->address + info->bytes; node++) {
         if (node != change->config->nodes - 1)
             region_listing_refresh(change->call.grid, (uint32_t)node,
                                    1 + change->call.timeout_ms / REFRESH_TIMEOUT_DIVISOR);

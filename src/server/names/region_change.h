@@ -44,6 +44,8 @@ struct region_runner {
     void (*reserve)(void *arg, struct region_span span);
     /** Adds the spans that other changes have reserved. */
     void (*list_reserved)(void *arg, struct region_spans *spans);
+    /** Returns true if the nodes should fetch their name tables now, from a directory with this many entries. */
+    bool (*may_refresh)(void *arg, size_t entries);
     void *arg;
     struct region_cache cache;
     const struct migration_shared *migration; /* may be NULL */

@@ -34,7 +34,8 @@
 #define SWEEP_NS (5 * SECOND_NS)            /* Time between two sweeps. */
 #define LOCK_TABLE_RETRY_NS (5 * SECOND_NS) /* Longer than the pause of a client that repeats a request. */
 #define STOP_GRACE_NS SECOND_NS
-#define YIELD_NS_PER_ENTRY UINT64_C(10000) /* Several times what another process needs to read and decode an entry. */
+#define REFRESH_NS_PER_ENTRY UINT64_C(20000) /* Far more than a fetch of a name table takes for each entry. */
+#define YIELD_NS_PER_ENTRY UINT64_C(10000)   /* Several times what another process needs to read and decode an entry. */
 
 /** A change, or without a request.op a sweep or the creation of the lock table. */
 struct job {
@@ -76,7 +77,8 @@ struct region_service {
     bool is_stopping, has_lock_table_job;
     uint64_t lock_table_retry_ns; /* the last such job has failed, and no other starts before this time */
     uint64_t silent_until_ns[GRID_NODES_MAX];
-    uint64_t yield_until_ns;              /* no job starts before this time; 0 once one has started */
+    uint64_t yield_until_ns; /* no job starts before this time; 0 once one has started */
+    uint64_t refresh_ns;     /* With a large directory, no change refreshes name tables before this time. */
     char enlarge_problem[ERR_TEXT_BYTES]; /* why the last attempt to enlarge the directory failed, or empty */
 };
 
@@ -178,6 +180,21 @@ static void list_reserved(void *arg, struct region_spans *spans)
     }
 }
 
+/** A refresh lists all regions of a node. In a burst of changes to a large directory, most changes therefore leave that
+ *  to the nodes' next poll. */
+static bool may_refresh(void *arg, size_t entries)
+{
+    struct region_service *service = ((struct job *)arg)->service;
+    uint64_t now_ns = clock_mono_ns();
+    if (entries <= REGION_SLOTS_DEFAULT)
+        return true;
+    LOCK_GUARD(&service->lock);
+    if (now_ns < service->refresh_ns)
+        return false;
+    service->refresh_ns = now_ns + entries * REFRESH_NS_PER_ENTRY;
+    return true;
+}
+
 /** Leaves time for the reply, so that the client learns which node does not answer. */
 static uint32_t choose_timeout_ms(const struct job *job)
 {
@@ -233,6 +250,7 @@ static void *job_main(void *arg)
                                          report_conflict,
                                          reserve,
                                          list_reserved,
+                                         may_refresh,
                                          job,
                                          {directory_cache_lend, service->node},
                                          service->node->migration};

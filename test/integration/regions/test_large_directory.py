@@ -138,6 +138,21 @@ class NewGrid(DirectoryTestCase):
             self.client.region(f"again{i}").write(0, b"found")
         self.assertEqual(len({region.address for region in self.client.regions()}), 15080)
 
+    def test_a_burst_of_creations_does_not_list_the_directory_each_time(self) -> None:
+        self.start()
+        self.client.create_region("first", 64)
+        self.fill_slots(15000)
+        with Connection(self.grid.port(0)) as node:
+
+            def count_refreshes() -> int:
+                operations = node.call("stats")["stats"]["operations"]
+                return sum(one["count"]["count"] for one in operations if one["operation"] == "list-regions")
+
+            before = count_refreshes()
+            for i in range(40):
+                self.client.create_region(f"new{i}", 64, node=0)
+            self.assertIn(count_refreshes() - before, range(1, 40))
+
     def test_lookups_see_writes_that_bypass_the_generation(self) -> None:
         self.start(nodes=1)
         self.client.create_region("first", 8)
