@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/output/output.h"
+#include "config/keepers.h"
 #include "storage/snapshot/chunk.h"
 #include "storage/snapshot/file.h"
 
@@ -149,6 +150,9 @@ json_t *snapshot_status_json(const struct config *config, const Mcomp__Snapshot_
     if (object) {
         json_object_set_new(object, "last_error", output_json_text(status->last_error));
         json_object_set_new(object, "copy_problem", output_json_text(status->copy_problem));
+        uint32_t substitute = status->node == 0 && status->directory_problem[0] ? config_snapshot_deputy(config) : 0;
+        json_object_set_new(object, "directory_problem", output_json_text(status->directory_problem));
+        json_object_set_new(object, "substitute", substitute ? json_integer(substitute) : json_null());
         json_object_set_new(object, "last_file", output_json_text(status->last_file));
         json_object_set_new(object, "last", status->last ? snapshot_header_json(status->last) : json_null());
         json_object_set_new(object, "part", status->part ? part_json(status->part) : json_null());

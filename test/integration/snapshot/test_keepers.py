@@ -179,6 +179,7 @@ class Keepers(unittest.TestCase):
             grid.wait_for_holders(1, 2)
             wait_until(lambda: b"cannot write to its folder" in grid.mcomp("doctor", check=False).stdout, what="doctor")
             self.assertIn(b"whether another node has a newer snapshot", grid.mcomp("snapshot", "status").stdout)
+            self.assertEqual(json.loads(grid.mcomp("--json", "snapshot", "status").stdout)["substitute"], 2)
             blocker.unlink()
             grid.wait_for_holders(0)
             log = grid.snapshot_processes[2, HOME].log
