@@ -179,7 +179,7 @@ class GrantOrder(unittest.TestCase):
 
     def request(self, *ranges):
         """Creates a lock request for (address, length, is_write) ranges."""
-        plan = types.SimpleNamespace(ranges=lambda: ranges, get_throttle_key=tuple)
+        plan = types.SimpleNamespace(ranges=lambda: ranges)
         request = LineLockRequest(plan, lambda: self.granted.append(request))
         return request
 

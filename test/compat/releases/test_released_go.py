@@ -22,6 +22,7 @@ UPGRADE_STEPS = [
     ("", r"(?<![.\w])encodeValue\(", "new(Grid).encodeValue("),  # a private name
     ("", r'"x", 1<<20\+1\)', '"x", valueBytesMax+1)'),  # the first is not too long now
     ("dict_", r"time\.Nanosecond, &value", "time.Millisecond, &value"),  # a duration without a unit is refused
+    ("json_value_", r', private: "\\xff"', ""),  # data in an unexported field is refused
     # These create the regions of structures themselves.
     ("(?!names_)", r'\.CreateRegion(?=\([\w()]+, NewRegion\{Name: "dict[-/])', ".createWithAnyName"),
     ("dict_sharded_|step_items_", r"\bg\.CreateRegion\(", "g.createWithAnyName("),

@@ -61,11 +61,11 @@ class LineLockRequest:
         "conflicts",
     )
 
-    def __init__(self, plan: Plan, on_grant: Callable[[], object]) -> None:
+    def __init__(self, plan: Plan, on_grant: Callable[[], object], nodes: tuple[int, ...] = ()) -> None:
         self.on_grant = on_grant
         self.lines = map_lines(plan.ranges())  # maps a line to true if the lock is exclusive
         self.granted, self.since = False, 0.0  # `since` is when it got its lines, and then when it got its slot
-        self.nodes = plan.get_throttle_key()
+        self.nodes = nodes  # whose throttle it must pass, if any
         self.throttle: Throttle | None = None  # set once it has its lines
         self.conflicts = 0
         self.over = False

@@ -34,10 +34,6 @@ class KeyLock:
         """Returns what to lock, like Plan.ranges()."""
         return [(self.line << LINE_BITS, 1, True)]
 
-    def get_throttle_key(self) -> tuple[int, ...]:
-        """Returns no nodes, like Plan.get_throttle_key()."""
-        return ()
-
     def __enter__(self) -> KeyLock:
         self.locks.enter(self.request)
         return self
