@@ -11,11 +11,24 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import numpy
 from cluster import TIMEOUT_S
 from data_actions import BATCH, drop, keep_busy, put_keys
 from lib.python_client import mcomp
 from lib.waiting import idle, wait_until
-from model import CACHE, MIB, Atomicity, count_bytes, expect, expect_state, kind_of, read_state, strip_kind
+from model import (
+    CACHE,
+    MIB,
+    TABLE,
+    Atomicity,
+    State,
+    count_bytes,
+    expect,
+    expect_state,
+    kind_of,
+    read_state,
+    strip_kind,
+)
 from scenario import Backup, Scenario, action
 
 REFILLED = "dict/refill"
@@ -101,7 +114,17 @@ def serve_tenant(run: Scenario) -> None:
 # ---- snapshots ----
 
 
-def verify_past(run: Scenario, source: str, requested: float = 0) -> None:
+def read_stored_table(run: Scenario, file: str) -> State:
+    """A served snapshot cannot read a table, but the command can."""
+    shown = run.cluster.query("table", "show", f"{strip_kind(TABLE)}[:]", "--snapshot", file)
+    if "error" in shown:
+        assert shown["error"]["status"] == "NOT_FOUND", shown
+        return {}
+    rows = numpy.array(shown["elements"], "f4")
+    return {TABLE: {int(one): row.tobytes() for one, row in zip(shown["row_ids"], rows, strict=True)}}
+
+
+def verify_past(run: Scenario, source: str, requested: float = 0) -> Backup | None:
     """Fetches a snapshot or the `requested` time, serves the file, and compares it with the model of its time."""
     cluster, file = run.cluster, f"{run.cluster.top}/backup{next(run.model.serials)}.mcsnap"
     run.log("fetch", source, "as", file)
@@ -120,14 +143,16 @@ def verify_past(run: Scenario, source: str, requested: float = 0) -> None:
         try:
             server.stdout.readline()
             with mcomp.Grid(f"{file}.cfg", timeout=TIMEOUT_S) as client:
-                state = read_state(client)
+                state = read_state(client, {region.name for region in client.regions()} - {TABLE})
         except mcomp.Error as error:
             run.report(f"the served {file} is unreadable: {error!r}")
-            return
+            return None
         finally:
             server.terminate()
+    state |= read_stored_table(run, file)
     run.verify_past_state(state, cut - slack, requested or cut + slack, source)
     run.backups = [*run.backups[-3:], Backup(source if requested and requested - cut < 2 else file, file, state)]
+    return run.backups[-1]
 
 
 def find_start_of_past(run: Scenario) -> float:
@@ -159,6 +184,35 @@ def verify_journal(run: Scenario) -> None:
         verify_past(run, f"@{requested}", requested)
 
 
+@action(3, when=lambda cluster: not cluster.setup.starts_old)
+def use_label(run: Scenario) -> None:
+    """A label must keep its snapshot through later snapshots, restores, failures and changes of machines."""
+    cluster, label = run.cluster, run.rng.choice(["best", "last-good"])
+    cluster.heal()
+    if backup := run.labels.get(label):
+        run.log("fetch", label)
+        cluster.retry("snapshot", "fetch", label, file := f"{cluster.top}/{label}{run.steps}.mcsnap")
+        found, expected = (cluster.query("snapshot", "show", one)["cut_utc_ns"] for one in (file, backup.file))
+        expect(found, expected, f"the time of the snapshot {label}")
+        expect_state(read_stored_table(run, label), backup.state, names=[TABLE], what=f"the table in {label}")
+        run.counts["labels"] += 1
+        if run.rng.random() < 0.4:
+            restore_grid(run, backup._replace(source=label, file=label))
+            return
+        if run.rng.random() < 0.3:
+            run.log("unlabel", label)
+            cluster.retry("snapshot", "unlabel", label)
+            del run.labels[label]
+            expect(cluster.mcomp("snapshot", "show", label, check=False).returncode, 1, f"showing the deleted {label}")
+            return
+    run.log("label", label)
+    run.labels.pop(label, None)
+    cluster.retry("snapshot", "now", "--label", label)
+    if backup := verify_past(run, label):
+        expect_state(backup.state, run.model.state, what=f"the snapshot {label}")
+        run.labels[label] = backup
+
+
 def restore(run: Scenario, backup: Backup, *names: str) -> Any:
     """Sometimes kills the command first, since running it again must finish the restore."""
     is_in_journal = backup.source != backup.file and float(backup.source[1:]) >= find_start_of_past(run)
@@ -174,11 +228,11 @@ def restore(run: Scenario, backup: Backup, *names: str) -> Any:
 
 
 @action(3)
-def restore_grid(run: Scenario) -> None:
+def restore_grid(run: Scenario, backup: Backup | None = None) -> None:
     if not run.backups:
         verify_snapshot(run)
         return
-    start, backup = time.time(), run.rng.choice(run.backups)
+    start, backup = time.time(), backup or run.rng.choice(run.backups)
     if run.rng.random() < 0.3:
         run.log("restore_snapshot", backup.file)
         with run.cluster.connect(None) as admin:
@@ -214,7 +268,7 @@ def restore_name(run: Scenario) -> None:
             run.report(f"the restore of {name} failed: {error}")
         for temporary in re.findall(r"region drop ([^\s'`\"]+)", error):
             run.cluster.mcomp("region", "drop", temporary, check=False)
-        states += [{}, run.model.state]
+        states += [run.model.state] if name == TABLE else [{}, run.model.state]
     actual = run.read_state([name])
     expect_state(actual, *states, names=[name], what="after a restore by name")
     run.model.record(start, restored | {name: actual.get(name, {})}, Atomicity.NONE)

@@ -4,7 +4,9 @@
 from __future__ import annotations
 
 import operator
+import os
 import time
+from typing import IO, Any
 from unittest import mock
 
 import numpy
@@ -12,6 +14,7 @@ from admin_actions import verify_past
 from data_actions import BATCH
 from lib.python_client import mcomp
 from mcomp._arrays import reductions
+from mcomp._conn import local_memory
 from model import ARRAYS, PAGE, Atomicity, Entries, expect
 from numpy.typing import NDArray
 from scenario import Scenario, action
@@ -60,6 +63,70 @@ def update_array(run: Scenario) -> None:
     array = run.open(name).array()
     updates = {name: list_pages(rows, function(read_rows(run.model[name], rows), values))}
     run.change(f"{function.__name__}.at", updates, lambda: function.at(array, rows, values), atomicity=Atomicity.BY_KEY)
+
+
+def pick_index(run: Scenario, pages: int) -> tuple[Any, ...]:
+    """Returns an index of a column, a tile, a strided box or single rows."""
+    rng, first = run.rng, run.rng.randrange(pages)
+    rows = slice(first, first + rng.choice([1, 20, 600]), rng.choice([1, 1, 2, 7]))
+    left, column = rng.randrange(WORDS // 2), rng.randrange(WORDS)
+    columns = slice(left, left + rng.choice([1, 8, WORDS]), rng.choice([1, 1, 3]))
+    listed = rng.sample(range(pages), min(pages, 30))
+    return rng.choice([(rows, columns), (rows, columns), (slice(None), column), (first, column), (rows,), (listed,)])
+
+
+@action(6, is_data=True)
+def update_strided(run: Scenario) -> None:
+    """Runs `a[index] = x`, or an in-place operator such as `a[index] ^= x`."""
+    if not (name := pick_array(run)):
+        return
+    rng, pages = run.rng, run.model[name]["pages"]
+    index, expected = pick_index(run, pages), read_rows(run.model[name], range(pages)).copy()
+    function = rng.choice(
+        [None, operator.iadd, operator.isub, operator.imul, operator.iand, operator.ior, operator.ixor]
+    )
+    shape = rng.choice([(), numpy.shape(expected[index])])
+    operand = numpy.random.default_rng(rng.getrandbits(32)).integers(-(2**40), 2**40, shape or None)
+
+    def update(array: Any) -> None:
+        with numpy.errstate(over="ignore"):
+            array[index] = function(array[index], operand) if function else operand
+
+    update(expected)
+    rows, array = numpy.atleast_1d(numpy.arange(pages)[index[0]]).tolist(), run.open(name).array()
+    what = f"{function.__name__ if function else 'assign'} {shape} at {index!r:.80}"
+    run.change(what, {name: list_pages(rows, expected[rows])}, lambda: update(array), **BATCH)
+    numpy.testing.assert_array_equal(array[index], read_rows(run.model[name], range(pages))[index], what)
+    run.counts["strided updates"] += 1
+
+
+def count_served_reads(run: Scenario) -> int:
+    return sum(run.client.status(node).read.count for node in range(run.cluster.setup.nodes))
+
+
+@action(5, is_data=True, when=lambda cluster: not cluster.setup.has_journal and not cluster.setup.has_copies)
+def read_directly(run: Scenario) -> None:
+    """One client lasts for the whole run, so its mappings outlive servers, machines and restores."""
+    if not (name := pick_array(run)):
+        return
+
+    def open_segment(path: str, *arguments: Any) -> IO[bytes]:
+        """Each machine has its own /dev/shm."""
+        paths = [f"/proc/{init.pid}/root{path}" for init in list(run.cluster.machines.running.values())]
+        return open(next(filter(os.path.exists, paths), path), *arguments)
+
+    run.log("read directly", name)
+    pages = run.model[name]["pages"]
+    expected = read_rows(run.model[name], range(pages))
+    with mock.patch.object(local_memory, "open", open_segment, create=True):
+        run.local_client = run.local_client or run.cluster.connect(None)
+        array = run.local_client.region(name).array()
+        for index in [..., *(pick_index(run, pages) for _ in range(5))]:
+            numpy.testing.assert_array_equal(array[index], expected[index], f"a direct read of {name}{index!r:.80}")
+        served = 0 if run.failure else count_served_reads(run)
+        for row in run.rng.choices(range(pages), k=20):
+            expect(array[row].read().tobytes(), expected[row].tobytes(), f"a direct read of row {row} of {name}")
+    run.counts["direct reads"] += not run.failure and count_served_reads(run) - served < 10
 
 
 @action(2, is_data=True)

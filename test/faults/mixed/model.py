@@ -2,7 +2,8 @@
 """The expected contents of a grid, now and in the past.
 
 All data has one form, {region name: {key: value}}. The keys of a queue are the serial numbers of its values, those of a
-log are entry numbers, and those of a plain region are page numbers. An empty structure equals a missing one.
+log are entry numbers, those of a table are ids, and those of a plain region are page numbers. An empty structure equals a
+missing one.
 """
 
 from __future__ import annotations
@@ -20,12 +21,16 @@ from mcomp._base import wire
 
 MIB, PAGE = 1 << 20, 4096
 CACHE = "dict/cache"  # may evict any entry
+TABLE, TABLE_WIDTH = "dict/weights", 64
+TABLE_OPTIONS = {"width": TABLE_WIDTH, "optimizer": mcomp.SGD(1), "scale": 0, "seed": 0}
 ARRAYS = ("array", "array é")
 REGIONS = ("r", "r:2", "mein Feld", *ARRAYS)  # the plain regions that belong to the model
 EXPIRING = "expiring:"  # the prefix of keys that the model omits, since they are about to expire
 LOG_RETAINED_BYTES = 60000  # beyond this, even the smallest log may discard entries
 # In a snapshot, or in a full grid. A long name is listed in its stored spelling until its structure has a header.
-HALF_CREATED = "was still being created|the dictionary is incomplete|is the stored spelling of another"
+HALF_CREATED = (
+    "was still being created|the dictionary is incomplete|there is no table|is the stored spelling of another"
+)
 HISTORY_LENGTH = 1500
 
 Entries = dict[Any, Any]
@@ -114,7 +119,10 @@ def list_jobs(client: mcomp.Grid, name: str) -> Iterator[str]:
 
 def read_entries(client: mcomp.Grid, name: str) -> Entries:
     kind, short = kind_of(name), strip_kind(name)
-    if kind == "dict":
+    if name == TABLE:
+        batches = client.table(short).export()
+        pairs = [(one, row.tobytes()) for ids, rows in batches for one, row in zip(ids.tolist(), rows)]
+    elif kind == "dict":
         items = (client.cache if name == CACHE else client.dict)(short).items()
         pairs = [(key, value) for key, value in items if not key.startswith(EXPIRING)]
     elif kind == "jobs":
@@ -138,6 +146,9 @@ def read_state(client: mcomp.Grid, names: Collection[str] | None = None) -> Stat
             state[name] = read_entries(client, name)
         except (mcomp.NotFound, mcomp.ResourceExhausted, mcomp.InvalidArgument) as error:
             if not re.search(HALF_CREATED, str(error)):
+                raise
+        except mcomp.FailedPrecondition as error:  # a recovery or a restore can leave a table under another name
+            if not (re.search("/(unnamed|restoring|replaced)-", name) and "table" in str(error)):
                 raise
     return state
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import model
 from cluster import Cluster
 from lib.python_client import mcomp
-from model import CACHE, MIB, PAGE, REGIONS, Atomicity, State, count_bytes, expect, kind_of, strip_kind
+from model import CACHE, MIB, PAGE, REGIONS, TABLE, Atomicity, State, count_bytes, expect, kind_of, strip_kind
 
 UNSPLITTABLE = "n" * 57  # leaves no space for the number of a part
 NAMES = ("a", "b", "shop:cart", "ann@example.com", "2027 sales", "größe/" + "ü" * 40, UNSPLITTABLE, "x+8")
@@ -65,6 +65,8 @@ class Scenario:
         self.faults: list[str] = []
         self.counts: collections.Counter[str] = collections.Counter()  # of what test_mixed.MINIMUMS names
         self.backups: list[Backup] = []
+        self.labels: dict[str, Backup] = {}
+        self.local_client: mcomp.Grid | None = None  # reads the memory of the machines directly
         self.handles: dict[str, Any] = {}
         self.locks: dict[str, Any] = {}
         self.lock_numbers: dict[str, int] = {}
@@ -122,7 +124,9 @@ class Scenario:
         is_new = self.rng.random() < 0.3 and self.other_client.config.addresses == self.client.config.addresses
         if not is_new and name in self.handles:
             return self.handles[name]
-        method = getattr(self.other_client if is_new else self.client, "cache" if name == CACHE else kind_of(name))
+        method = getattr(
+            self.other_client if is_new else self.client, {CACHE: "cache", TABLE: "table"}.get(name, kind_of(name))
+        )
         handle = method(strip_kind(name), **self.options.get(name, {}))
         return handle if is_new else self.handles.setdefault(name, handle)
 

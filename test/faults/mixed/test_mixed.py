@@ -28,6 +28,7 @@ from pathlib import Path
 
 import array_actions  # noqa: F401 (registers its actions)
 import concurrent_actions  # noqa: F401 (registers its actions)
+import table_actions  # noqa: F401 (registers its actions)
 from admin_actions import ask_doctor
 from cluster import LAST_RELEASE, Cluster, Setup
 from failure_actions import upgrade
@@ -42,7 +43,12 @@ COUNTED_STEPS = 5000
 MINIMUMS = {
     "comparisons of the past": 35,
     "updates": 50,
+    "strided updates": 50,
     "reductions": 15,
+    "table updates": 40,
+    "table reads": 5,
+    "direct reads": 1,
+    "labels": 2,
     "bursts": 15,
     "paced snapshots": 2,
     "slow disks": 1,
