@@ -186,8 +186,8 @@ class Doctor(unittest.TestCase):
         with Grid(nodes=3, tls=True) as grid:
             self.assertEqual([state for state, _ in self.findings(grid)[1]["network"]], ["ok"])
             grid.authorities[grid.name].node(1, first_day=-9, last_day=-2)
-            grid.servers[1].kill(signal.SIGHUP)
-            wait_until(lambda: "op=reload" in grid.servers[1].log(), what="a certificate that has ended")
+            grid.kill(1)
+            grid.restart(1)
             (state, text), = self.findings(grid)[1]["network"]
             self.assertEqual(state, "bad")
             self.assertRegex(text, "nodes 0, 2 cannot reach node 1: .*expired at")
@@ -201,8 +201,8 @@ class Doctor(unittest.TestCase):
     def test_a_broken_link_in_the_sample_has_all_tested(self) -> None:
         with Grid(nodes=17, tls=True) as grid:
             grid.authorities[grid.name].node(16, first_day=-9, last_day=-2)
-            grid.servers[16].kill(signal.SIGHUP)
-            wait_until(lambda: "op=reload" in grid.servers[16].log(), what="an expired certificate")
+            grid.kill(16)
+            grid.restart(16)
             texts = "\n".join(text for _, text in self.findings(grid)[1]["network"])  # slow handshakes add findings
             self.assertRegex(texts, r"(?m)^nodes 0-15 cannot reach node 16")
 

@@ -286,7 +286,8 @@ static bool is_usable(struct tls_context *context, bool issuer_only)
     return context->tls && check_usable(context->tls, &context->self, &context->files, issuer_only, NULL) == MCOMP_OK;
 }
 
-/** Loads the files, unless they fail check_usable() and those in effect pass it. */
+/** Loads the files, unless they fail check_usable() and those in effect pass it. With `issuer_only`, that also holds
+ * for the check of the issuer alone, and the certificate in effect must pass the new revocations. */
 static enum mcomp_status load_files(struct tls_context *context, const struct tls_context_files *files,
                                     bool issuer_only, struct err *err)
 {
@@ -301,6 +302,9 @@ static enum mcomp_status load_files(struct tls_context *context, const struct tl
     code = check_same_node(&before, &self, files->cert, err);
     if (code == MCOMP_OK && is_usable(context, issuer_only))
         code = check_usable(tls, &self, files, issuer_only, err);
+    if (code == MCOMP_OK && issuer_only && is_usable(context, false) &&
+        identity_check_revoked(&before, files->revoked, NULL) == MCOMP_OK)
+        code = check_usable(tls, &self, files, false, err);
     if (code != MCOMP_OK) {
         SSL_CTX_free(tls);
         return code;

@@ -201,6 +201,10 @@ class Renewal(unittest.TestCase):
                 self.assertNotIn("every user of this machine", server.log())
                 os.chmod(node.key, 0o604)
                 reload(f"every user of this machine can read {node.key}")
+                for first_day, last_day in (-9, -2), (2, 9):
+                    authority.node(0, first_day=first_day, last_day=last_day)
+                    reload("stays in use")
+                    self.assertEqual(serial(), second)
                 os.unlink(node.key)
                 reload("stays in use")
                 wait_until(lambda: "previous certificate remains" in server.log(), what="the poll's warning")
