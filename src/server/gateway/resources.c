@@ -29,6 +29,10 @@
 #define TIMEOUT_MS_MAX 4000u
 #define GROWTH_TIMEOUT_MS 10000u
 #define PAUSE_MS_MAX 100u
+/* Once lookups have timed out so often that they get this timeout, their node counts as unresponsive. A call that
+ * tolerates an outage then waits only briefly. */
+#define OUTAGE_TIMEOUT_MS (4 * FIRST_TIMEOUT_MS)
+#define OUTAGE_WAIT_MS 10u
 
 struct handle {
     struct resource resource; /* first, so that the two convert */
@@ -54,6 +58,7 @@ struct waiter {
     const struct handle *refused; /* NULL unless this is a refresh */
     unsigned refusals;
     bool create;
+    bool is_brief; /* it gets NULL when its timer expires */
     uint64_t since_ns;
     resource_callback *ready;
     void *arg;
@@ -437,8 +442,13 @@ static void advance_entry(struct entry *entry)
         TAILQ_FOREACH (waiter, &entry->waiters, link)
             rpc_start_timer(waiter->rpc, &waiter->timer, 0);
     }
-    if (is_idle(entry) && !entry->handle)
+    if (is_idle(entry) && !entry->handle && entry->timeout_ms == FIRST_TIMEOUT_MS)
         free_entry(entry);
+}
+
+static bool skips_entry(const struct waiter *waiter)
+{
+    return waiter->rpc->tolerates_outage && waiter->entry->timeout_ms >= OUTAGE_TIMEOUT_MS;
 }
 
 /** Returns true if the lookup has the answer for this call. */
@@ -482,6 +492,15 @@ static void record_result(struct entry *entry, struct lookup *lookup)
         set_handle(entry, lookup->found);
 }
 
+/** Makes a waiter that skips its entry give up soon. That leaves time for a lookup to find the node responding again.
+ */
+static void shorten_wait(struct waiter *waiter)
+{
+    ev_timer_stop(rpc_loop(waiter->rpc), &waiter->timer);
+    rpc_start_timer(waiter->rpc, &waiter->timer, OUTAGE_WAIT_MS * NS_PER_MS);
+    waiter->is_brief = true;
+}
+
 static void on_lookup_done(struct blocking_task *task)
 {
     struct lookup *lookup = (struct lookup *)task;
@@ -494,6 +513,8 @@ static void on_lookup_done(struct blocking_task *task)
         next = TAILQ_NEXT(waiter, link);
         if (answers_waiter(lookup, waiter))
             answer_waiter(lookup, waiter);
+        else if (skips_entry(waiter))
+            shorten_wait(waiter);
     }
     free_lookup(lookup);
     advance_entry(entry);
@@ -520,12 +541,16 @@ static void on_abandoned(void *arg)
 static void on_deadline(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct waiter *waiter = watcher->data;
-    const struct err *timeout = &waiter->entry->timeout;
-    if (timeout->code != MCOMP_OK)
-        fail_waiter(waiter, timeout->code, timeout->text);
-    else
+    struct entry *entry = waiter->entry;
+    if (waiter->is_brief) {
+        stop_waiting(waiter); /* The lookup goes on, for later calls. */
+        waiter->ready(waiter->arg, NULL);
+    } else if (entry->timeout.code != MCOMP_OK) {
+        fail_waiter(waiter, entry->timeout.code, entry->timeout.text);
+    } else {
         fail_waiter(waiter, MCOMP_DEADLINE_EXCEEDED,
                     "the deadline has passed: allow more time, and check that all nodes are up");
+    }
 }
 
 /** Serves the call from the cache, or makes it wait for a lookup. */
@@ -554,7 +579,9 @@ static void serve_waiter(struct waiter *waiter)
         rpc->abandon_arg = waiter;
     }
     ev_set_cb(&waiter->timer, on_deadline);
-    if (rpc->deadline_ns != RPC_NO_DEADLINE)
+    if (skips_entry(waiter))
+        shorten_wait(waiter);
+    else if (rpc->deadline_ns != RPC_NO_DEADLINE)
         rpc_start_timer(rpc, &waiter->timer, rpc_time_left_ms(rpc) * NS_PER_MS);
     advance_entry(entry);
 }
@@ -638,6 +665,11 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
 void resource_tolerate_no_space(struct rpc *rpc)
 {
     rpc->tolerates_no_space = true;
+}
+
+void resource_tolerate_outage(struct rpc *rpc, bool tolerates)
+{
+    rpc->tolerates_outage = tolerates;
 }
 
 bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource)

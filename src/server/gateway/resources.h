@@ -48,6 +48,10 @@ void resource_refresh(struct rpc *rpc, struct resource *resource, bool create, r
 /** Makes the call's later lookups yield NULL, instead of failing it, if there is no space for the resource. */
 void resource_tolerate_no_space(struct rpc *rpc);
 
+/** Sets whether the call's later lookups yield NULL, instead of waiting until its deadline, if the resource's node has
+ *  not responded for some time. */
+void resource_tolerate_outage(struct rpc *rpc, bool tolerates);
+
 /** Returns true if the resource was looked up after the call began. Otherwise it may have been dropped or resized
  *  before. */
 bool resource_is_fresh(const struct rpc *rpc, const struct resource *resource);

@@ -43,6 +43,7 @@ struct rpc {
     bool is_finished, is_cancelled, is_partly_applied;
     bool is_awaiting_lookup; /* its failure would mean that nothing was applied */
     bool tolerates_no_space; /* see resource_tolerate_no_space() */
+    bool tolerates_outage;   /* see resource_tolerate_outage() */
     atomic_bool is_interrupted;
 
     /* Memory. */

@@ -531,6 +531,14 @@ class Waiting(JobsCase):
             self.put()
         wait_until(lambda: self.take(fallback_queues=[idle]), what="a job from the first queue")
 
+    def test_a_queue_on_a_frozen_node_is_skipped_before_it_was_ever_opened(self):
+        frozen, fallback = self.new_name(node=0), self.new_name(node=1)
+        self.put(queue=fallback)
+        self.other.PutJob(queue=frozen, value=text("x"))
+        with self.suspended(node=0):
+            self.assertEqual(self.take(queue=frozen, fallback_queues=[fallback]).queue, fallback)
+        wait_until(lambda: self.take(queue=frozen, fallback_queues=[fallback]), what="a job from the first queue")
+
     def test_unknown_outcome_is_not_reported_as_not_applied(self):
         def check(timeout):
             self.put()

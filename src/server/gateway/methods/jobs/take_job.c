@@ -16,7 +16,7 @@
 #define OUTAGE_CHECK_S 0.05 /* how often a take checks whether its node has turned out to be unreachable */
 
 struct source {
-    struct resource *queue; /* NULL while there is no space to create it */
+    struct resource *queue; /* NULL while there is no space to create it, or its node does not respond */
     struct job_sleeper sleeper;
     struct wire_part part; /* where the last take was sent */
 };
@@ -295,6 +295,11 @@ static void open_source(struct take_call *call, size_t index)
     while (index < call->count && call->sources[index].queue)
         index++;
     call->current = index;
+    /* An unresponsive node must not hold up the other queues. If there are none, the call reports the outage. */
+    bool has_others = index + 1 < call->count;
+    for (size_t i = 0; i < index; i++)
+        has_others |= call->sources[i].queue != NULL;
+    resource_tolerate_outage(call->rpc, has_others && index < call->count);
     if (index < call->count)
         resource_open(call->rpc, RESOURCE_QUEUE,
                       index ? call->request->fallback_queues[index - 1] : call->request->queue, true, on_queue_opened,
