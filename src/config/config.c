@@ -3,9 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <unistd.h>
 
 #include "base/file_permissions.h"
@@ -175,16 +178,34 @@ bool config_stat(const char *path, struct stat *info)
     return is_found;
 }
 
+#define FIFO_TIMEOUT_MS 3000
+
+/** Fails and closes the FIFO if it is a named one that stays empty, since it may have no writer. */
+static enum mcomp_status await_writer(const char *path, int fd, struct err *err)
+{
+    struct statfs system;
+    int ready = 1;
+    if (fstatfs(fd, &system) == 0 && system.f_type != PIPEFS_MAGIC)
+        ready = (int)TEMP_FAILURE_RETRY(poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, FIFO_TIMEOUT_MS));
+    if (ready > 0)
+        return MCOMP_OK;
+    close(fd);
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s: is a FIFO to which nothing is written: use a regular file", path);
+}
+
 static enum mcomp_status open_file(const char *path, bool usual, int *fd, struct err *err)
 {
     do {
-        *fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+        *fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
     } while (*fd < 0 && errno == EINTR);
     if (*fd < 0)
         return tell_unopened(path, usual, errno, err);
     struct stat stat;
-    if (fstat(*fd, &stat) != 0 || !S_ISDIR(stat.st_mode))
+    (void)fcntl(*fd, F_SETFL, 0); /* only open() must not block */
+    if (fstat(*fd, &stat) != 0)
         return MCOMP_OK;
+    if (!S_ISDIR(stat.st_mode))
+        return S_ISFIFO(stat.st_mode) ? await_writer(path, *fd, err) : MCOMP_OK;
     int directory_fd = *fd;
     *fd = open_in_mounted_directory(directory_fd, path);
     int reason = errno;

@@ -96,6 +96,11 @@ class OnAGrid(unittest.TestCase):
             self.assertEqual(done.returncode, 1)
             self.assertIn('snapshot.directory = "~/snapshots" is not replaced by a home folder', done.stderr)
 
+    def test_a_fifo_without_a_writer(self):
+        with tempfile.TemporaryDirectory() as directory:
+            os.mkfifo(fifo := f"{directory}/mcomp.cfg")
+            self.assertIn("is a FIFO", run("status", config=fifo).stderr)
+
     def test_from_a_pipe(self):
         with Grid() as grid:
             with open(grid.config, "rb") as file:
