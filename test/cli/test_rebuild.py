@@ -112,6 +112,13 @@ class Files(RebuildCase):
         self.mcomp(*remedy.split())
         self.assertNotIn("your own certificate", self.init("--rebuild", *OLD).stderr)
 
+    def test_a_revoked_administrator_is_reported(self):
+        serial = json.loads(self.mcomp("--json", "cert", "show", "lab/tls/admin-root.crt").stdout)["serial"]
+        self.edit("security { }", f'security {{ revoked = "{serial}" }}')
+        (remedy,) = re.findall(r"first run 'mcomp (.*?)'", self.init("--rebuild", *NEW).stderr)
+        self.mcomp(*remedy.split())
+        self.assertFalse(self.is_revoked(self.steal("admin-root")))
+
     def test_certificates_of_a_replaced_ca_are_reported(self):
         self.mcomp("cert", "init", "--replace")
         self.mcomp("cert", "node", "--replace")

@@ -664,7 +664,7 @@ static enum cli_exit choose_and_recover(struct grid_state *state, const struct r
     if (choice == CHOICE_COUNCIL && !state->council.is_working)
         return cli_quit(
             cli, CLI_FAILED,
-            "the council can be recovered only while all its members run this version, and most have lost their directories: %s",
+            "start any machine that is off: the council can be recovered only while all its members run, and most have lost their directories: %s",
             state->council.problem[0] ? state->council.problem
                                       : "none responds, or this is no administrator's certificate");
     /* If no node responds, query_nodes() reports each of them. */

@@ -362,10 +362,20 @@ bool init_export_own_certificate(const struct cli *cli, const char *directory, c
 {
     struct cert_paths admin = locate_pair(directory, "tls/admin-" INIT_ADMIN), own;
     struct err ignored; /* if copying fails, the caller can use the certificate in `directory` */
-    if (!config->security.on || cert_files_default_paths(config->grid, &own, &ignored) != MCOMP_OK ||
-        (is_missing(own.cert) && is_missing(own.key) && copy_pair(&admin, &own, true, &ignored) != MCOMP_OK))
+    struct certificate_info info;
+    if (!config->security.on)
         return false;
-    return init_check_own_certificate(cli, config);
+    const bool is_refused = cert_files_inspect(config, admin.cert, &info, &ignored) == MCOMP_OK && info.problem[0];
+    const bool has_own = cert_files_default_paths(config->grid, &own, &ignored) == MCOMP_OK &&
+                         (!is_missing(own.cert) || !is_missing(own.key) ||
+                          (!is_refused && copy_pair(&admin, &own, true, &ignored) == MCOMP_OK)) &&
+                         init_check_own_certificate(cli, config);
+    if (is_refused && !has_own)
+        cli_message(cli,
+                    "warning: the steps below use %s, which this grid will refuse: first run 'mcomp --config %s cert "
+                    "admin " INIT_ADMIN " --replace'",
+                    admin.cert, config->path);
+    return has_own;
 }
 
 /* ---- outdated files ---- */
