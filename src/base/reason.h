@@ -23,13 +23,14 @@ enum reason {
     REASON_OTHER_RIGHTS,
     REASON_QUOTA,
 
-    /* Failures of a TLS handshake. These are never sent. */
+    /* Failures of a handshake. These are never sent. */
     REASON_CA_EXPIRED = 1000,
     REASON_NODE_EXPIRED,
     REASON_CLIENT_EXPIRED,
     REASON_PEER_REPORTS_EXPIRY, /* The peer finds that our certificate has expired, or is not valid yet. */
     REASON_REVOKED,
     REASON_IDENTITY_REFUSED, /* The node finds our certificate revoked, or does not know its user. */
+    REASON_CONNECTIONS_FULL, /* The server runs, but admits no further connection. */
 };
 
 /** Returns the code to send. It is never 0, which tells the receiver that the sender has no code for its text. */

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """mcomp doctor: all well, and each thing that it is there to find."""
+import contextlib
 import ctypes
 import json
 import os
@@ -9,6 +10,7 @@ import re
 import resource
 import shutil
 import signal
+import socket
 import subprocess
 import unittest
 import urllib.request
@@ -180,6 +182,26 @@ class Doctor(unittest.TestCase):
             grid.mcomp("write", "log/app", "--text", "my own notes")
             (state, text), = self.findings(grid)[1]["logs"]
             self.assertEqual((state, "nothing to do" in text), ("hint", True))
+
+    def test_a_damaged_file_of_labels(self):
+        with Grid(snapd=True) as grid:
+            grid.mcomp("snapshot", "now", "--label", "best")
+            (file,) = pathlib.Path(grid.path("")).rglob("*.labels")
+            file.write_bytes(b"damaged")
+            self.wait_for_finding(grid, "snapshots", "^bad node 0 cannot read its labels")
+
+    def test_a_primary_at_max_connections_is_not_called_down(self):
+        with ReplicatedGrid(server="max_connections = 12", tls=False) as grid, contextlib.ExitStack() as clients:
+
+            def is_reported():
+                with contextlib.suppress(OSError):
+                    clients.enter_context(socket.create_connection(("127.0.0.1", grid.port(0))))
+                found = self.findings(grid, time_out="1s")[1]
+                return "has reached max_connections" in str(found.get("connections")) and "process" not in found and found
+
+            for _ in range(12):
+                clients.enter_context(socket.create_connection(("127.0.0.1", grid.port(0))))
+            self.assertNotIn("has not taken over", str(wait_until(is_reported, what="the cause")))
 
     def test_nodes_that_do_not_know_each_other(self):
         """They connect, and that is all."""

@@ -31,6 +31,7 @@ SMALL = {
     "nodes",
     "machines",
     "leader",
+    "substitute",
     "errno",
     "round",
     "since_round",

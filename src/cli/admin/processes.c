@@ -283,7 +283,8 @@ bool process_survey_explain_outage(const struct process_survey *survey, uint32_t
 {
     char name[PROCESS_NAME_BYTES];
     if (survey->config->copies < 2 || node >= survey->nodes ||
-        survey->state[node][0].has_responded == survey->state[node][1].has_responded)
+        survey->state[node][0].has_responded == survey->state[node][1].has_responded ||
+        survey->outage_reason[node] == REASON_CONNECTIONS_FULL)
         return false;
     bool second = survey->state[node][1].has_responded;
     const struct process_state *running = &survey->state[node][second];
@@ -319,7 +320,10 @@ static void check_members(const struct process_survey *survey, uint32_t members,
     char nodes[NODE_SET_TEXT_BYTES];
     uint32_t present = 0;
     for (uint32_t i = 0; i < members && i < survey->nodes; i++) {
-        missing.has[i] = !survey->state[i][0].has_responded || survey->state[i][0].council_problem[0];
+        const struct process_state *home = &survey->state[i][0];
+        /* The council has connections of its own above max_connections. */
+        missing.has[i] =
+            (!home->has_responded && home->error_reason != REASON_CONNECTIONS_FULL) || home->council_problem[0];
         present += !missing.has[i];
     }
     if (present == members)

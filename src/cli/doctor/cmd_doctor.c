@@ -78,7 +78,7 @@ static uint32_t check_answers(struct doctor *doctor, const struct checked_proces
                     "'mcomp copies', which shows failed journals", patients[i].error.text);
         else if (patients[i].status != MCOMP_OK && !(is_down(&patients[i]) && process_survey_explain_outage(&doctor->view->survey, i, &doctor->findings)))
             find_effect(doctor, CAUSED_BY_OUTAGE, i, GRADE_BAD, "servers", "%s" REMEDY "%s", MARK_REMEDY(patients[i].error_reason, patients[i].error.text),
-                    is_down(&patients[i]) ? ". Check that mcompd runs there, and read its log" : "");
+                    is_down(&patients[i]) && patients[i].error_reason != REASON_CONNECTIONS_FULL ? ". Check that mcompd runs there, and read its log" : "");
     }
     bool is_any_missing = false; /* a node also answers without one of its two processes */
     for (uint32_t i = 0; i < 2 * doctor->view->survey.nodes; i++)
@@ -623,6 +623,8 @@ static void check_snapshots(struct doctor *doctor, const struct checked_process 
             find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY(CAUSE_MEMORY_DELETED), i, GRADE_BAD, "snapshots",
                         "%s" REMEDY ": %s; without it, every snapshot fails", MARK_REMEDY(patients[i].snapshot_reason, patients[i].snapshot_problem),
                         advise(doctor, REMEDY_READ_LOG, &patients[i], "start mcomp-snapd there"));
+        if (patients[i].label_problem[0])
+            find(doctor, GRADE_BAD, "snapshots", "node %" PRIu32 " cannot read its labels, so none can change: %s", i, patients[i].label_problem);
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->node == i)
             snapshot_check_files(&doctor->findings, status, patients[i].has_recovery && has_returned(&patients[i].recovery));

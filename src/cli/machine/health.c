@@ -28,6 +28,7 @@ static const struct {
     [CAUSE_DISK_HUNG] = {"disk_hung", "disk", "disk hangs", HEALTH_DEGRADED},
     [CAUSE_DISK_FAILED] = {"disk_failed", "disk", "disk failing", HEALTH_DEGRADED},
     [CAUSE_PROCESS_DOWN] = {"process_down", "process", "server down", HEALTH_DEGRADED},
+    [CAUSE_CONNECTIONS_FULL] = {"connections_full", "connections", "connections full", HEALTH_DEGRADED},
     [CAUSE_SERVER_ADDRESSES] = {"server_addresses", NULL, "other addresses", HEALTH_WARNING},
     [CAUSE_DNS_FAILED] = {"dns_failed", "network", "DNS failing", HEALTH_DEGRADED},
     [CAUSE_LINK_DOWN] = {"link_down", "network", "link down", HEALTH_DEGRADED},
@@ -82,6 +83,7 @@ static bool is_silent(const struct grid_view *view, uint32_t process)
 {
     enum mcomp_status status = get_error(view, process)->status;
     return !is_state_unknown(view, process) && get_error_reason(view, process) != REASON_JOURNALS_DIFFER &&
+           get_error_reason(view, process) != REASON_CONNECTIONS_FULL &&
            (status == MCOMP_UNAVAILABLE || status == MCOMP_DEADLINE_EXCEEDED);
 }
 
@@ -231,6 +233,15 @@ static void check_revocation(struct grid_view *view, uint32_t index)
     if (get_error_reason(view, index) == REASON_REVOKED)
         add_cause(view, CAUSE_CERTIFICATE_REVOKED, machine, REMEDY_AT(view, REMEDY_INSTALL_CERTIFICATE, machine),
                   "machine %s uses a revoked certificate of node %" PRIu32, view->machines.host[machine], index / 2);
+}
+
+static void check_connections(struct grid_view *view, uint32_t index)
+{
+    const uint32_t machine = get_machine(view, index);
+    if (get_error_reason(view, index) == REASON_CONNECTIONS_FULL)
+        add_cause(view, CAUSE_CONNECTIONS_FULL, machine, "close some clients, or raise server.max_connections",
+                  "the server of node %" PRIu32 " on machine %s has reached max_connections, and refuses new clients",
+                  index / 2, view->machines.host[machine]);
 }
 
 static void check_addresses(struct grid_view *view)
@@ -572,20 +583,29 @@ static const char *find_weakness(const struct grid_view *view)
     return NULL;
 }
 
+/** Returns true if a process turns this client away, which says nothing about the node's data. */
+static bool refuses_client(const struct grid_view *view, uint32_t process)
+{
+    const enum reason reason = get_error_reason(view, process);
+    return reason == REASON_CLIENT_EXPIRED || reason == REASON_PEER_REPORTS_EXPIRY || reason == REASON_CONNECTIONS_FULL;
+}
+
 static void conclude(struct grid_view *view)
 {
     const struct causes *causes = &view->causes;
     struct node_set unavailable = {0};
     char nodes[NODE_SET_TEXT_BYTES], more[48] = "", outlook[ERR_TEXT_BYTES];
-    uint32_t down = 0, unknown = 0;
+    uint32_t down = 0, unknown = 0, refusing = 0;
     const char *weakness = find_weakness(view);
     view->is_untested = false;
     for (uint32_t node = 0; node < view->survey.nodes; node++) {
-        const bool is_unknown = is_state_unknown(view, 2 * node) || is_state_unknown(view, 2 * node + 1);
+        const bool is_refused = refuses_client(view, 2 * node) || refuses_client(view, 2 * node + 1);
+        const bool is_unknown = is_refused || is_state_unknown(view, 2 * node) || is_state_unknown(view, 2 * node + 1);
         const struct process_state *pair = view->survey.state[node];
         unavailable.has[node] = !is_available(view, node) && !is_unknown;
         down += unavailable.has[node];
         unknown += !is_available(view, node) && is_unknown;
+        refusing += !is_available(view, node) && is_refused;
         view->is_untested |= !weakness && !(pair[0].has_probes && pair[1].has_probes);
     }
     view->can_lose_machine = !weakness && !view->is_untested;
@@ -613,8 +633,10 @@ static void conclude(struct grid_view *view)
     static const char *const verdicts[] = {"is healthy", "serves all its data", "needs attention", "is degraded",
                                            "is down"};
     snprintf(view->sentence, sizeof view->sentence, "The grid %s%s%s%s; %s.",
-             down && down < view->survey.nodes ? "is partly down" : verdicts[known], causes->count ? ": " : "",
-             causes->count ? causes->item[0].text : "", more, outlook);
+             down && down < view->survey.nodes ? "is partly down"
+             : refusing && !down               ? "refuses this client"
+                                               : verdicts[known],
+             causes->count ? ": " : "", causes->count ? causes->item[0].text : "", more, outlook);
 }
 
 void health_assess(struct grid_view *view)
@@ -629,6 +651,7 @@ void health_assess(struct grid_view *view)
         if (get_machine(view, i) == NO_MACHINE)
             continue;
         check_revocation(view, i);
+        check_connections(view, i);
         check_disk(view, i);
         check_files(view, i);
         check_peers(view, i);

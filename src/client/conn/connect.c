@@ -194,6 +194,9 @@ void conn_schedule_connect(struct conn *conn)
 
 static void set_last_error(struct conn *conn, const struct err *err)
 {
+    /* The standby only points to the server that has just refused this client, which is the real cause. */
+    if (err->reason == REASON_STANDBY && conn->connecting.last_error.reason == REASON_CONNECTIONS_FULL)
+        return;
     conn->connecting.last_error = *err;
     conn->queue->grid->connect_reasons[conn->node] = err->reason;
 }

@@ -156,6 +156,8 @@ static bool take_closing(struct conn *conn, const struct wire_response *response
     err_set(&conn->fault, try_again ? MCOMP_UNAVAILABLE : MCOMP_INTERNAL, "the node closed the connection: %s", why.text);
     if (response->status == MCOMP_UNAUTHENTICATED)
         conn->fault.reason = REASON_IDENTITY_REFUSED;
+    if (response->status == MCOMP_RESOURCE_EXHAUSTED)
+        conn->fault.reason = REASON_CONNECTIONS_FULL;
     conn->farewell = conn->state == CONN_READY && response->status == MCOMP_UNAVAILABLE;
     conn->broken = try_again; /* lost like any other: this response is valid */
     return false;

@@ -147,6 +147,8 @@ class Secured(unittest.TestCase):
             self.assertNotEqual(code, 0)
             for word in ("admin late", certificate.cert, *words):
                 self.assertIn(word, text)
+        expired = self.authority.admin("late", first_day=-9, last_day=-2)
+        self.assertIn("The grid refuses this client", mcomp(self.grid.config, "status", certificate=expired)[1])
 
     def test_pem_files_with_a_bom_and_crlf(self) -> None:
         written = {}
