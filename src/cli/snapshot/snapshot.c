@@ -148,8 +148,6 @@ json_t *snapshot_status_json(const struct config *config, const Mcomp__Snapshot_
     for (size_t i = 0; object && i < sizeof numbers / sizeof *numbers; i++)
         json_object_set_new(object, numbers[i].key, output_json_number(numbers[i].value));
     if (object) {
-        const uint32_t substitute = status->node == 0 && status->directory_problem[0] ? config_snapshot_deputy(config) : 0;
-        json_object_set_new(object, "substitute", substitute ? json_integer(substitute) : json_null());
         json_object_set_new(object, "last_error", output_json_text(status->last_error));
         json_object_set_new(object, "copy_problem", output_json_text(status->copy_problem));
         uint32_t substitute = status->node == 0 && status->directory_problem[0] ? config_snapshot_deputy(config) : 0;
