@@ -3,6 +3,8 @@
  *
  *  Submits COUNT calls of each kind at once, on new structures and regions of a grid with two nodes. None may fail, and
  *  the nodes may receive a fixed number of requests for each call, plus those for lookups, growth and sessions. */
+#include <time.h>
+
 #include "library_user.h"
 #include "mcomp_jobs.h"
 #include "mcomp_lock.h"
@@ -13,6 +15,9 @@
 
 #define OVERHEAD_MAX 400u
 #define REFUSED_MAX (6u * 1024) /* each growth refuses the calls of one window */
+/* A queue holds its backlog for only 500 ms while a structure grows, so as not to delay other structures. After that,
+ * each call may be refused once more. A pause of this length between two completions may have been such a growth. */
+#define SLOW_GROWTH_MS 250u
 #define VALUES_BYTES (3u * MIB) /* of a burst; they outgrow a new structure */
 
 /** The memory of one call. */
@@ -32,6 +37,15 @@ static struct mcomp_log *events;
 static struct mcomp_region *regions[2]; /* by node */
 static struct mcomp_value value;
 static size_t completed;
+static uint64_t completed_ms; /* when the last call completed, or the burst started */
+static unsigned slow_growths;
+
+static uint64_t monotonic_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
 
 static void on_call_done(void *arg, const struct mcomp_completion *completion)
 {
@@ -46,6 +60,9 @@ static void on_call_done(void *arg, const struct mcomp_completion *completion)
     call->lock = NULL;
     call->txn = NULL;
     completed++;
+    uint64_t now_ms = monotonic_ms();
+    slow_growths += now_ms - completed_ms >= SLOW_GROWTH_MS;
+    completed_ms = now_ms;
 }
 
 #define KEY call->key, strlen(call->key)
@@ -194,7 +211,8 @@ static void run_burst(const struct burst *burst, struct call *calls, size_t coun
         EXPECT(MCOMP_OK, mcomp_dict_open(grid, burst->dict, NULL, &dict, T, &error));
     EXPECT(MCOMP_OK, mcomp_region_check(regions[0], T, &error));
     uint64_t before = count_requests();
-    completed = 0;
+    completed = slow_growths = 0;
+    completed_ms = monotonic_ms();
     for (size_t i = 0; i < count; i++)
         EXPECT(MCOMP_OK, burst->submit(&calls[i]));
     while (mcomp_queue_pending(queue) > 0)
@@ -203,7 +221,7 @@ static void run_burst(const struct burst *burst, struct call *calls, size_t coun
     printf("%s: %zu calls, %llu requests\n", burst->name, completed, (unsigned long long)sent);
     fflush(stdout);
     CHECK(completed == count);
-    CHECK(sent <= burst->requests * count + OVERHEAD_MAX + (burst->grows ? REFUSED_MAX : 0));
+    CHECK(sent <= burst->requests * count + OVERHEAD_MAX + (burst->grows ? REFUSED_MAX + slow_growths * count : 0));
     if (burst->dict)
         mcomp_dict_close(dict);
 }
