@@ -294,6 +294,16 @@ enum mcomp_status config_load(struct config *config, const char *path, FILE *pro
     return load(config, path, &(struct purpose){.problems = problems}, err);
 }
 
+enum mcomp_status config_load_again(struct config *config, const char *path, struct err *err)
+{
+    struct stat info;
+    struct err own;
+    if (!config_stat(path, &info) || S_ISREG(info.st_mode))
+        return config_load(config, path, NULL, err);
+    memset(config, 0, sizeof *config);
+    return err_set(err ? err : &own, MCOMP_FAILED_PRECONDITION, "%s cannot be read again, because it is not a regular file: use one, or restart", path);
+}
+
 enum mcomp_status config_load_from(struct config *config, const char *path, const char *source, FILE *copy, struct err *err)
 {
     size_t bytes = 0;

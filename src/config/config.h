@@ -198,6 +198,9 @@ static inline uint64_t config_journal_bytes_min(uint64_t segment_size, uint64_t 
  *  Errors: those of open(2) and read(2); INVALID_ARGUMENT for what the file says; RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status config_load(struct config *config, const char *path, FILE *problems, struct err *err);
 
+/** Like config_load(), for a running process, which must not block on a pipe. Errors: also FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status config_load_again(struct config *config, const char *path, struct err *err);
+
 /** The same for the author of the file, who can correct it: a path that begins with ~ or $ is a problem, too. */
 MUST_CHECK enum mcomp_status config_load_strictly(struct config *config, const char *path, FILE *problems, struct err *err);
 

@@ -262,7 +262,7 @@ static enum mcomp_status find_files(struct tls_context_files *files, struct err 
     struct config config;
     enum mcomp_status code = MCOMP_OK;
     tls_context_get_files(tls_context_get_default(), files);
-    if (config_load(&config, secured.config->path, NULL, NULL) != MCOMP_OK)
+    if (config_load_again(&config, secured.config->path, NULL) != MCOMP_OK)
         return code;
     if (config.security.on && strcmp(config.grid, secured.config->grid) == 0)
         code = tls_files_locate_node(files, &config, secured.self.node, err);
@@ -374,7 +374,7 @@ static void report_ignored_settings(void)
     char list[ERR_TEXT_BYTES];
     if (!secured.config)
         return;
-    if (config_load(&fresh, secured.config->path, NULL, &err) != MCOMP_OK) {
+    if (config_load_again(&fresh, secured.config->path, &err) != MCOMP_OK) {
         log_line(LOG_WARN, "main", "config", "", "%s. The settings stay as they were, and a restart would fail", err.text);
         return;
     }

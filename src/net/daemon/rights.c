@@ -309,7 +309,7 @@ static void reload_addresses(const struct config *fresh)
 static void reload_without_security(void)
 {
     struct config config;
-    if (!rules.started || config_load(&config, rules.started->path, NULL, NULL) != MCOMP_OK)
+    if (!rules.started || config_load_again(&config, rules.started->path, NULL) != MCOMP_OK)
         return;
     reload_addresses(&config);
     if (config.security.on)
@@ -370,7 +370,7 @@ bool rights_reload(void)
     struct reloaded_config *reloaded = calloc(1, sizeof *reloaded);
     const struct config *unused = reloaded ? &reloaded->config : NULL;
     enum mcomp_status code =
-        reloaded ? config_load(&reloaded->config, rules.started->path, NULL, &err)
+        reloaded ? config_load_again(&reloaded->config, rules.started->path, &err)
                  : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for reading %s", rules.started->path);
     size_t users = code == MCOMP_OK ? reloaded->config.users : 0;
     if (reloaded)

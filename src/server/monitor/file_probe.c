@@ -123,7 +123,7 @@ static uint64_t check_files(void)
 {
     struct config config;
     struct err err = {0};
-    enum mcomp_status code = config_load(&config, path, NULL, &err);
+    enum mcomp_status code = config_load_again(&config, path, &err);
     bool has_settings = false;
     if (code == MCOMP_OK) {
         code = check_settings(&config, &err);

@@ -47,6 +47,16 @@ def shared_memory_objects(grid):
     return [name for name in os.listdir(SHARED_MEMORY) if f".{grid.name}." in name]
 
 
+class ConfigFile(unittest.TestCase):
+    def test_reload_does_not_block_on_a_fifo(self):
+        with Grid(tls=True) as grid:
+            os.rename(grid.config, grid.path("moved.cfg"))
+            os.mkfifo(grid.config)
+            grid.servers[0].kill(signal.SIGHUP)
+            wait_until(lambda: "not a regular file" in grid.servers[0].log(), what="the refused reload")
+            os.replace(grid.path("moved.cfg"), grid.config)
+
+
 class Ports(unittest.TestCase):
     def test_port_is_bound_early_but_opens_after_startup(self):
         with Grid(oplog='file = "ops"', start=False) as grid, Grid(start=False) as other:
