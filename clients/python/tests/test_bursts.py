@@ -264,7 +264,8 @@ class Bursts(unittest.IsolatedAsyncioTestCase):
         """Only the calls that are sent before the region has been validated again are repeated."""
         count, grid = 16 * window.CALLS_MAX, await self.open()
         region = await grid.create_region("restarted", 8, node=1)
-        for call in (lambda: region.fetch_add(0, 1), lambda: region.write(0, bytes(8))):
+        array = region.array()
+        for call in (lambda: region.fetch_add(0, 1), lambda: region.write(0, bytes(8)), lambda: array.add_at([0], 1)):
             await call()
             self.real.kill(1)
             self.real.start(1)

@@ -262,12 +262,14 @@ def _send(region: Any, requests: Sequence[Request], operation: str) -> Steps[Seq
     """Returns the requests to send again, with a new timeout, because the region's epoch changed after some were done."""
     retries = NO_RETRIES
     while True:
-        current = NO_EPOCHS if region is None else (yield from epochs.confirm(region, [one.extent for one in requests]))
+        extents = [request.extent for request in requests]
+        current = NO_EPOCHS if region is None else (yield from epochs.confirm(region, extents))
         for request in requests:
             request.epochs = current
         start = functools.partial(_Pipeline, requests=requests)
         call: Call[Any] = Call(_Changed(requests), start, result)
         call.window = frozenset(request.node for request in requests)
+        call.epoch_source = None if region is None else (region, extents, current)
         errors: list[Error] = yield call.named(operation)
         if not errors:
             return ()
