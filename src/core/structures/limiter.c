@@ -209,9 +209,9 @@ uint64_t limiter_expiry_ms(const struct dict_step *step, const struct dict_entry
     if (!before)
         return end_ms;
     bool shortens = le64_get(before->value.data) > before->version + step->period_ms * US_PER_MS;
-    if (before->expiry_ms >= guard_end_min_ms)
-        return shortens || guard_time_ms(before) > 0 ? before->expiry_ms : end_ms;
-    return shortens ? guard_end_min_ms : end_ms;
+    if (!shortens && guard_time_ms(before) == 0)
+        return end_ms;
+    return before->expiry_ms > guard_end_min_ms ? before->expiry_ms : guard_end_min_ms;
 }
 
 bool limiter_has_lost_calls(const struct dict_step *step, const struct dict_entry *state)

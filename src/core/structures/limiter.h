@@ -8,7 +8,8 @@
  *
  *  The entry normally expires as soon as the whole limit is available. A call that shortens the period discards
  * history, so a limiter with the old period would allow too much. To detect such a limiter, the entry then lives on for
- * a guard time that is longer than the new period, but not than the old one. */
+ * a guard time that is longer than the new period, but not than the old one. Later calls keep the guard, since they
+ * discard history too. */
 #ifndef CORE_STRUCTURES_LIMITER_H
 #define CORE_STRUCTURES_LIMITER_H
 

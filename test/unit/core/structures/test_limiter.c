@@ -117,6 +117,28 @@ static void a_shorter_period_applies_at_once(void **state)
     }
 }
 
+/** The guard outlasts further calls with a period that is not much shorter, or that is a third one. */
+static void later_calls_keep_the_guard(void **state UNUSED)
+{
+    static const struct {
+        uint32_t period_ms, at_ms;
+    } calls[][3] = {{{40000, 1000}, {40000, 2000}, {40000, 45000}}, {{50, 80}, {30000, 160}, {30000, 240}}};
+    for (uint8_t key = 0; key < 2; key++) {
+        struct dict_step slow = {
+            .kind = DICT_ALLOW_STRICT, .key = &key, .key_bytes = 1, .count = 3, .limit = 3, .period_ms = 60000};
+        struct dict_step fast = slow;
+        uint64_t start_us = NOW_US + key * 1000 * SECOND_US;
+        fast.limit = 100;
+        assert_int_equal(region_execute(&region, &slow, start_us), DICT_DONE);
+        for (size_t i = 0; i < 3; i++) {
+            fast.period_ms = calls[key][i].period_ms;
+            assert_int_equal(region_execute(&region, &fast, start_us + calls[key][i].at_ms * UINT64_C(1000)),
+                             DICT_DONE);
+        }
+        assert_int_equal(region_execute(&region, &slow, start_us + 50 * SECOND_US), DICT_MIXED_PERIODS);
+    }
+}
+
 /** Two limiters share a key. The longer one may fail, but must not allow more than its limit. */
 static void two_periods_on_one_key_are_refused(void **state UNUSED)
 {
@@ -290,6 +312,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_request_with_an_older_time_frees_nothing_early, open_region, close_region),
         cmocka_unit_test_setup_teardown(changing_the_mode_forgets_no_counts, open_region, close_region),
         cmocka_unit_test_setup_teardown(a_shorter_period_applies_at_once, open_region, close_region),
+        cmocka_unit_test_setup_teardown(later_calls_keep_the_guard, open_region, close_region),
         cmocka_unit_test_setup_teardown(two_periods_on_one_key_are_refused, open_region, close_region),
         cmocka_unit_test_setup_teardown(alternating_modes_share_the_whole_limit, open_region, close_region),
         cmocka_unit_test_setup_teardown(mixed_callers_get_what_a_bucket_allows, open_region, close_region),
