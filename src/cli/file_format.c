@@ -29,15 +29,39 @@ static const struct file_format formats[] = {
 };
 #define FORMAT_COUNT (sizeof formats / sizeof *formats)
 
-/* These formats are only recognized in an input. */
-static const struct file_format compressed[] = {
-    {.description = "a gzip file", .magic = "\x1f\x8b\x08", .load_remedy = UNPACK_REMEDY("gzip")},
-    {.description = "a zstd file", .magic = "\x28\xb5\x2f\xfd", .load_remedy = UNPACK_REMEDY("zstd")},
-    {.description = "an xz file", .magic = "\3757zXZ", .load_remedy = UNPACK_REMEDY("xz")},
-    {.description = "a bzip2 file", .magic = "BZh9", .load_remedy = UNPACK_REMEDY("bzip2")},
-};
 static const struct file_format pickle = {.description = "a pickle", .load_remedy = CONVERT_REMEDY};
 static const struct file_format text = {.description = "text", .load_remedy = CONVERT_REMEDY, .has_no_header = true};
+
+#define FORMAT(name, remedy)                           \
+    &(const struct file_format)                        \
+    {                                                  \
+        .description = (name), .load_remedy = (remedy) \
+    }
+#define SIGNATURE(offset, magic, format) {offset, sizeof(magic) - 1, magic, format}
+
+/* These formats are only recognized in an input. A pickle's signature includes its first opcode, so that few arrays of
+ * numbers have it by chance. */
+static const struct {
+    size_t offset, bytes;
+    const char *magic;
+    const struct file_format *format;
+} signatures[] = {
+    SIGNATURE(0, "\x1f\x8b\x08", FORMAT("a gzip file", UNPACK_REMEDY("gzip"))),
+    SIGNATURE(0, "\x28\xb5\x2f\xfd", FORMAT("a zstd file", UNPACK_REMEDY("zstd"))),
+    SIGNATURE(0, "\3757zXZ", FORMAT("an xz file", UNPACK_REMEDY("xz"))),
+    SIGNATURE(0, "BZh9", FORMAT("a bzip2 file", UNPACK_REMEDY("bzip2"))),
+    SIGNATURE(257, "ustar", FORMAT("a tar archive", "unpack it")),
+    SIGNATURE(0, "\x89HDF\r\n", FORMAT("an HDF5 file", CONVERT_REMEDY)),
+    SIGNATURE(0, "PAR1", FORMAT("a Parquet file", CONVERT_REMEDY)),
+    SIGNATURE(4, "\0\0\0\0{\"", FORMAT("a safetensors file", CONVERT_REMEDY)),
+    SIGNATURE(0, "cnumpy", &pickle),
+    SIGNATURE(0, "\200\2cnumpy", &pickle),
+    SIGNATURE(0, "\200\3cnumpy", &pickle),
+    SIGNATURE(0, "\x80\x02\x8a\x0a", &pickle), /* of torch.save() before its zip format */
+    SIGNATURE(0, "\x80\x04\x95", &pickle),
+    SIGNATURE(0, "\x80\x05\x95", &pickle),
+    SIGNATURE(0, "\xef\xbb\xbf", &text),
+};
 
 const struct file_format *file_format_from_head(const void *head, size_t bytes)
 {
@@ -64,9 +88,10 @@ const struct file_format *file_format_from_input(const char *name, const void *h
 {
     const struct file_format *format = file_format_from_head(head, bytes);
     const char *suffix = strrchr(name, '.') ? strrchr(name, '.') : "";
-    for (size_t i = 0; i < sizeof compressed / sizeof *compressed; i++)
-        if (bytes >= strlen(compressed[i].magic) && memcmp(head, compressed[i].magic, strlen(compressed[i].magic)) == 0)
-            return &compressed[i];
+    for (size_t i = 0; i < sizeof signatures / sizeof *signatures; i++)
+        if (bytes >= signatures[i].offset + signatures[i].bytes &&
+            memcmp((const char *)head + signatures[i].offset, signatures[i].magic, signatures[i].bytes) == 0)
+            return signatures[i].format;
     if (format)
         return format;
     if (strcasecmp(suffix, ".pkl") == 0 || strcasecmp(suffix, ".pickle") == 0)

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define FILE_FORMAT_HEAD_BYTES 256u /* The bytes from which a format is recognized. */
+#define FILE_FORMAT_HEAD_BYTES 512u /* The bytes from which a format is recognized. */
 
 struct file_format {
     const char *description; /* For example, "a .npy file". */
@@ -18,8 +18,8 @@ struct file_format {
 /** Returns the format of data that starts with these bytes, or NULL. */
 const struct file_format *file_format_from_head(const void *head, size_t bytes);
 
-/** Like file_format_from_head(), for the input of a command, which may also be compressed, pickled or a table of text.
- *  `name` is that of the file. With `expects_numbers`, lines of text count as such a table whatever their name. */
+/** Like file_format_from_head(), for the input of a command, which may also be compressed, a container, or a table of
+ * text. `name` is that of the file. With `expects_numbers`, lines of text count as such a table whatever their name. */
 const struct file_format *file_format_from_input(const char *name, const void *head, size_t bytes,
                                                  bool expects_numbers);
 

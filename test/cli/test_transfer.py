@@ -5,6 +5,7 @@ import hashlib
 import gzip
 import json
 import os
+import pickle
 import signal
 import unittest
 from pathlib import Path
@@ -119,7 +120,9 @@ class Refusals(unittest.TestCase):
             for name, data in ("a.npy.gz", gzip.compress(npy)), ("a.csv", "é;1".encode()), ("a.pkl", b"\x80\x04."), ("a.txt", lines):
                 Path(grid.path(name)).write_bytes(data)
                 refused("load", grid.path(name), "a")
-            refused("load", "-", "a", stdin=lines)
+            safetensors = b"\2\0\0\0\0\0\0\0" + b'{"w":1}'
+            for data in lines, b"\xef\xbb\xbf" + lines, pickle.dumps([1.5], 4), pickle.dumps([1.5], 5), safetensors, b"\x89HDF\r\n\x1a\n":
+                refused("load", "-", "a", stdin=data)
             for arguments in ("a", path), (address, 512, path), ("a", grid.path("a.NPZ")), (0, "all", grid.path("a.mcsnap")):
                 refused("save", *arguments)
             self.assertEqual((path.exists(), grid.mcomp("save", "--npy", "a", "-").stdout[-512:]), (False, npy[-512:]))
