@@ -193,6 +193,7 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
     save->weights = calloc(batch_rows(format), format->width * sizeof(float));
     save->found = malloc(batch_rows(format));
     save->characters = 1;
+    const uint64_t seed = table_get_seed(save->table);
     if (!save->weights || !save->found)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     if (format->id_type == TABLE_TEXT &&
@@ -202,7 +203,8 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
         open_output(save, ROWS, settings->files[ROWS], &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     for (; save->pass < SAVE_PASSES; save->pass++)
-        if (table_scan_ids(save->table, write_rows, save, save->timeout_ms, &error) != MCOMP_OK)
+        if (table_scan_ids(save->table, write_rows, save, save->timeout_ms, &error) != MCOMP_OK ||
+            table_check_seed(save->table, seed, &error) != MCOMP_OK)
             return cli_fail(cli, &error, false);
     for (unsigned which = IDS; which <= ROWS; which++)
         if (write_header(save, which, &err) != MCOMP_OK || output_file_sync(&save->files[which], &err) != MCOMP_OK)

@@ -36,6 +36,12 @@ typedef enum mcomp_status table_id_visitor(void *arg, struct table_id *ids, size
 MUST_CHECK enum mcomp_status table_scan_ids(struct mcomp_table *table, table_id_visitor *visit, void *arg,
                                             uint32_t timeout_ms, struct mcomp_error *error);
 
+/** Returns the id of the table that the handle has last found under its name. A restore by name changes it. */
+uint64_t table_get_seed(struct mcomp_table *table);
+
+/** Errors: ABORTED if table_get_seed() is no longer `seed`. */
+MUST_CHECK enum mcomp_status table_check_seed(struct mcomp_table *table, uint64_t seed, struct mcomp_error *error);
+
 /** Orders two `struct table_id`s, for qsort() and bsearch(). */
 int table_compare_ids(const void *a, const void *b);
 

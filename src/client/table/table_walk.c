@@ -98,16 +98,29 @@ static bool take_ids(const struct query *query, const Mcomp__V1__Response *respo
     return advance(request, response->table_scan->cursor);
 }
 
+uint64_t table_get_seed(struct mcomp_table *table)
+{
+    const struct part_location part = location_find_part(&table->dict.location, 0);
+    return part.is_ranged ? hash_range_toggle_id(part.range, part.part.id) : part.part.id;
+}
+
+enum mcomp_status table_check_seed(struct mcomp_table *table, uint64_t seed, struct mcomp_error *error)
+{
+    return table_get_seed(table) == seed
+               ? MCOMP_OK
+               : error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the table was replaced during the call: try again");
+}
+
 /** Makes the next request for a slice. What extends beyond its first part becomes a new slice. */
 static enum mcomp_status plan_request(struct walk *walk, size_t index, struct slice_request *request,
                                       struct mcomp_error *error)
 {
     struct slice slice = walk->slices[index];
     const struct part_location part = location_find_part(&walk->table->dict.location, slice.range.first);
-    uint64_t seed = part.is_ranged ? hash_range_toggle_id(part.range, part.part.id) : part.part.id;
-    if (walk->has_answer && walk->seed != seed)
-        return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE, "the table was replaced during the call: try again");
-    walk->seed = seed;
+    if (!walk->has_answer)
+        walk->seed = table_get_seed(walk->table);
+    if (table_check_seed(walk->table, walk->seed, error) != MCOMP_OK)
+        return MCOMP_ABORTED;
     if (part.range.last < slice.range.last) {
         struct slice *slices = realloc(walk->slices, (walk->count + 1) * sizeof *slices);
         if (!slices)
@@ -148,7 +161,7 @@ static enum mcomp_status visit_listed_ids(struct walk *walk, struct mcomp_error 
     enum mcomp_status status = walk->visit(walk->arg, ids, walk->listed, error);
     walk->listed = walk->bytes = 0;
     free(ids);
-    return status;
+    return status == MCOMP_OK ? table_check_seed(walk->table, walk->seed, error) : status;
 }
 
 /** Sends a request for each of the first unfinished slices, and sets *count to their number. */

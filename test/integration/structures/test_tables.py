@@ -112,6 +112,8 @@ class Model(TableCase):
             list(pool.map(add, range(4)))
         with self.assertRaisesRegex(TypeError, "atomically"):
             table[5] *= 2
+        with self.assertRaisesRegex(ValueError, "read-only"):
+            table[5][0] = 1
         assert_array_equal(table[[5, 7]], [[800, 1000], [200, 400]])
 
     def test_random_calls_match_numpy(self) -> None:
@@ -404,6 +406,15 @@ class Commands(TableCase):
                 self.assert_same_rows(table, before)
                 self.real.mcomp("doctor", check=False)
                 table.drop()
+
+    def test_an_export_does_not_mix_a_table_with_its_restored_copy(self) -> None:
+        table = self.create("exported", 4)
+        table[np.arange(100)] = 1
+        self.real.mcomp("snapshot", "now")
+        batches = table.export(10)
+        next(batches)
+        self.real.mcomp("snapshot", "restore", "--yes", "newest", "dict/exported")
+        self.assertRaisesRegex(mcomp.Aborted, "replaced", list, batches)
 
     def test_readers_never_see_a_partial_table(self) -> None:
         files = self.real.path("ids.npy"), self.real.path("rows.npy")

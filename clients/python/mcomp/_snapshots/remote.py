@@ -14,7 +14,7 @@ from ..errors import DataLoss, Error, InvalidArgument, ProtocolError
 from ..snapshot import SnapshotHeader, checksums
 from .contents import WINDOW_BYTES, DamagedChunk, expand_chunk
 from .exchange import DaemonConnection
-from .files import SnapshotRef, asyncio_timeout, find_copies, parse_header, resolve_file, resolve_paths
+from .files import SnapshotFile, SnapshotRef, asyncio_timeout, find_copies, parse_header, resolve_file, resolve_paths
 
 RANGES_MAX = 32  # of one PullFile request
 #: For each window's address, the buffers to fill from it, each with its offset in the window. Ordered by address.
@@ -53,6 +53,8 @@ class RemoteSnapshot:
             raise InvalidArgument(
                 f"{os.fspath(file)!r} is not the name of a snapshot: open a local file with mcomp.Snapshot"
             )
+        if not isinstance(file, (str, SnapshotFile)):
+            raise TypeError(f"a snapshot is a label, a name or an item of snapshots(), not {type(file).__name__}")
         if isinstance(file, str) and (file == "newest" or file.startswith("@")):
             raise InvalidArgument(f"only commands take {file!r}: pass a label, or a file that snapshots() lists")
         name, _ = resolve_paths(await resolve_file(grid._options, file, timeout), "", grid.config.grid)

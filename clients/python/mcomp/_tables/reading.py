@@ -113,14 +113,19 @@ class Walk:
         node = part.address // self.table.grid.config.segment_size
         return Question(node, self.kind, wire.field(b"\x0a", part.field + rest) + self.body, 0)
 
+    def check_seed(self, layout: Layout) -> int:
+        """Returns the id of the table with this layout. Raises Aborted if earlier results were from another."""
+        seed = toggle_id(layout.parts[0].id, layout.parts[0].info)
+        if self.seed not in (None, seed):
+            raise Aborted(f"the table {self.table.name} was replaced during the call: try again")
+        return seed
+
     def advance(self) -> Steps[list[Any]]:
         """Returns the next results. There are more as long as `slices` is not empty."""
         table, retries = self.table, NO_RETRIES
         while True:
             layout = table.layout or (yield from table.get_layout())
-            seed, cut = toggle_id(layout.parts[0].id, layout.parts[0].info), self._cut_slices(layout)
-            if self.seed not in (None, seed):
-                raise Aborted(f"the table {table.name} was replaced during the call: try again")
+            seed, cut = self.check_seed(layout), self._cut_slices(layout)
             now, self.slices = cut[:ROUND_REQUESTS_MAX], [one for one, _ in cut]
             results = yield from table.ask(
                 [self._build_question(*pair) for pair in now],
@@ -157,6 +162,7 @@ class Export:
                 self.ids = np.concatenate([self.ids, *(unpack_ids(id_type, result.ids) for result in results)])
             ids, self.ids = self.ids[: self.batch_size], self.ids[self.batch_size :]
             rows, found = yield from gather(self.table, Ids(id_type, ids), self.with_state)
+            self.walk.check_seed(self.table.layout or (yield from self.table.get_layout()))
             if found.any():
                 return ids[found], rows[found]
         return None

@@ -30,6 +30,12 @@ def _check_index(ids: Any) -> Any:
     return ids
 
 
+def _protect_row(rows: Array) -> Array:
+    """Makes the row of a single id read-only. In NumPy it would be a view, so ``table[7][0] = 1`` must not pass."""
+    rows.flags.writeable = rows.ndim > 1
+    return rows
+
+
 async def _iterate_async(items: Iterable[T]) -> AsyncIterator[T]:
     for item in items:
         yield item
@@ -166,7 +172,7 @@ class Table(_TableBase):
     def __getitem__(self, ids: Any) -> Array:
         if is_augmented_assignment():
             return _PendingChange(self, _check_index(ids))  # type: ignore[return-value]
-        return self.get(_check_index(ids))
+        return _protect_row(self.get(_check_index(ids)))
 
     def __setitem__(self, ids: Any, rows: Any) -> None:
         if not isinstance(rows, _PendingChange):
@@ -281,6 +287,6 @@ class AsyncTable(_TableBase):
         await self._run(self._parts.drop(), timeout)
 
     async def __getitem__(self, ids: Any) -> Array:
-        return await self.get(_check_index(ids))
+        return _protect_row(await self.get(_check_index(ids)))
 
     __iter__ = None
