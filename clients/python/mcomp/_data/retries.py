@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import functools
 import math
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -41,11 +40,12 @@ class Retries(NamedTuple):
 
     failures: int
     deadline: float  # monotonic time
+    pause_max: float = PAUSE_MAX_S
 
-    def pause(self, reason: Error | str, pause_max: float = PAUSE_MAX_S) -> Generator[Call[Any], Any, Retries]:
+    def pause(self, reason: Error | str) -> Generator[Call[Any], Any, Retries]:
         """Waits before the next attempt, and returns the new state. At the deadline, raises TimedOut with the reason
         why the last attempt failed."""
-        call: Call[Retries | None] = Call((), functools.partial(self._start, pause_max), result)
+        call: Call[Retries | None] = Call((), self._start, result)
         call.is_told = True  # hooks only see requests
         state: Retries | None = yield call
         if state is not None:
@@ -53,14 +53,14 @@ class Retries(NamedTuple):
         text = f"timed out after attempt {self.failures + 1}: {reason}"
         raise TimedOut(text, node=reason.node, spans=reason.spans) if isinstance(reason, Error) else TimedOut(text)
 
-    def _start(self, pause_max: float, engine: Engine, timeout: float) -> SleepOp:
+    def _start(self, engine: Engine, timeout: float) -> SleepOp:
         deadline = min(self.deadline, engine.now + timeout)
-        longest = min(max(0, self.failures - IMMEDIATE_RETRIES) * PAUSE_STEP_S, pause_max)
+        longest = min(max(0, self.failures - IMMEDIATE_RETRIES) * PAUSE_STEP_S, self.pause_max)
         # an attempt that the deadline cuts short would blame the node for not responding
         if engine.now + 2 * longest >= deadline:
             return SleepOp(engine, deadline - engine.now)
         sleep = SleepOp(engine, engine.random.uniform(0, longest))
-        sleep.value = Retries(self.failures + 1, deadline)
+        sleep.value = Retries(self.failures + 1, deadline, self.pause_max)
         return sleep
 
 
