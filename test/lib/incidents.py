@@ -123,13 +123,20 @@ class IncidentGrid(DurableGrid):
         self.start_machines(1)
 
     def _expired_certificate(self) -> Iterator[None]:
-        self._replace_certificate(last_day=-2)
+        seconds = 2  # a reload refuses a certificate that has expired already
+        while not self._replace_certificate(last_day=seconds / 86400):
+            seconds *= 2
+        wait_until(lambda: not any(self.status(1, side) for side in (HOME, SECOND)), what="the certificate's expiry")
         yield
         self._replace_certificate(last_day=365)
+        wait_until(lambda: all(self.status(1, side) for side in (HOME, SECOND)), what="the new certificate")
 
-    def _replace_certificate(self, last_day: int) -> None:
+    def _replace_certificate(self, last_day: float) -> bool:
+        """Returns true if all processes of node 1 have accepted it."""
         self.authorities[self.name].node(1, first_day=-9, last_day=last_day)
-        for side in (HOME, SECOND):
-            for daemon in filter(None, (self.processes[1, side], self.snapshot_processes.get((1, side)))):
-                daemon.kill(signal.SIGHUP)
-            wait_until(lambda side=side: bool(self.status(1, side)) == (last_day > 0), what="the new certificate")
+        daemons = [one.get((1, side)) for side in (HOME, SECOND) for one in (self.processes, self.snapshot_processes)]
+        starts = {daemon: len(daemon.log()) for daemon in daemons if daemon}
+        for daemon in starts:
+            daemon.kill(signal.SIGHUP)
+        wait_until(lambda: all("op=reload" in daemon.log()[at:] for daemon, at in starts.items()), what="the reloads")
+        return not any("stays in use" in daemon.log()[at:] for daemon, at in starts.items())
