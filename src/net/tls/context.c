@@ -287,7 +287,7 @@ static bool is_usable(struct tls_context *context, bool issuer_only)
 }
 
 /** Loads the files, unless they fail check_usable() and those in effect pass it. With `issuer_only`, that also holds
- * for the check of the issuer alone, and the certificate in effect must pass the new revocations. */
+ *  for the check of the issuer alone, and the certificate in effect must pass the new revocations. */
 static enum mcomp_status load_files(struct tls_context *context, const struct tls_context_files *files,
                                     bool issuer_only, struct err *err)
 {

@@ -31,7 +31,7 @@ MUST_CHECK enum mcomp_status tls_context_open(struct tls_context **context, cons
  *  channel_recheck_peer(). On failure the context is unchanged.
  *  Errors: those of tls_context_open(); INVALID_ARGUMENT if a node's certificate would be replaced with another
  *  identity's, if the certificate and the CA would no longer belong together, or if a valid certificate would be
- * replaced with one that is outside its dates; UNAUTHENTICATED if it would be replaced with a revoked one. */
+ *  replaced with one that is outside its dates; UNAUTHENTICATED if it would be replaced with a revoked one. */
 MUST_CHECK enum mcomp_status tls_context_reload(struct tls_context *context, const struct tls_context_files *files,
                                                 struct err *err);
 

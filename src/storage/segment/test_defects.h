@@ -21,8 +21,7 @@
 #endif
 
 #ifndef SEGMENT_BROKEN_STALE_WINDOW
-#define SEGMENT_BROKEN_STALE_WINDOW 0 /* an update in place overwrites its saved elements while the window names them \
-                                       */
+#define SEGMENT_BROKEN_STALE_WINDOW 0 /* an update in place overwrites saved elements that are still needed */
 #endif
 
 #ifdef SEGMENT_TEST_PAUSE
