@@ -147,8 +147,9 @@ async def _send(store: GridStore, requests: list[Request], operation: str) -> No
 
 async def write_range(store: GridStore, layout: Strided, address: int, view: memoryview) -> None:
     """Writes contiguous elements. If they exceed a request, each has whole rows, and its own timeout."""
-    node, offset = divmod(address, store.grid.config.segment_size)
-    if len(view) <= min(store.request_bytes, store.grid.config.segment_size - offset):
+    size = store.grid.config.segment_size
+    node, offset = divmod(address, size)
+    if len(view) <= store.request_bytes and offset + len(view) <= size:
         await store.run(_commit(store, _Ranges(node, [(address, view)]), "write"))
         return
     limit = step = store.request_bytes
