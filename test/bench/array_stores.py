@@ -176,7 +176,7 @@ class McompOverTcp(Mcomp):
 
 
 class JournaledMcomp(Mcomp):
-    """The same with a journal, as from `mcomp init`."""
+    """A grid with one copy and a journal, as from `mcomp init`."""
 
     @classmethod
     def create_grid(cls) -> Grid:

@@ -11,7 +11,7 @@ from model import TABLE, TABLE_OPTIONS, TABLE_WIDTH, Atomicity, Entries, expect,
 from numpy.typing import NDArray
 from scenario import Scenario, action
 
-IDS = 6000  # So many rows make the table migrate and split.
+IDS = 6000  # enough rows for the table to migrate and split
 
 
 def supports_tables(cluster: Cluster) -> bool:
