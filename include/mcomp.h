@@ -20,7 +20,7 @@
  *
  *  Lost connections are made again with back-off and jitter. Within the time-out of a call, pieces that were never sent, reads, adds and
  *  compare-and-swaps are sent again by themselves. An add or compare-and-swap takes effect once, however often it is sent: the node remembers it, also
- *  when its server is killed. (Only if the node could not be reached for more than 5 s may it have forgotten: then the outcome is reported as
+ *  when its server is killed. (It may forget 5 s after a connection broke, or 60 s after a restart or failover: then the outcome is reported as
  *  unknown.) Writes, and several ranges in one call if one is written, that were sent and not answered are reported as unknown and never repeated
  *  by the library, unless retry_writes is set; mcomp_write_atomic() and the other transactions of mcomp_txn.h are, with the same care. A node that
  *  answers "nothing was done, try again later" is asked again, too. A node whose machine takes no byte for 60 s counts as lost.

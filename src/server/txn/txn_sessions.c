@@ -21,7 +21,7 @@
 /** Volatile state of a session's client. */
 struct session_client {
     _Atomic uint64_t active_ns; /* Time of the last activity, or 0 if the session is unused. */
-    _Atomic uint64_t lost_ns;   /* When its connection closed, or 0. */
+    _Atomic uint64_t lost_ns;   /* When its connection to this server closed, or 0. */
     _Atomic uint64_t conn;      /* Number of the connection that used it last, or 0 if that has closed. */
     _Atomic uint64_t owner;     /* Cached value of txn_sessions_owner(). */
     _Atomic uint64_t tenant;    /* Tenant that opened it, or 0 if it was opened on another server. */
@@ -82,9 +82,10 @@ enum mcomp_status txn_sessions_open(struct txn_sessions **out, struct segment *s
     for (uint32_t i = 0; i < limit; i++) {
         struct session_client *tracked = &sessions->clients[i];
         segment_session_lock(segment, i);
-        if (segment_session_client(segment, i, client)) { /* its connection closed with the previous server */
+        /* The session counts as idle rather than lost. Its client may be slow to notice that the previous server is
+         * gone, and then needs the records to learn which of its transactions were executed. */
+        if (segment_session_client(segment, i, client)) {
             atomic_init(&tracked->active_ns, now_ns);
-            atomic_init(&tracked->lost_ns, now_ns);
             atomic_init(&tracked->owner, le64_get(client));
         }
         segment_session_unlock(segment, i);

@@ -108,17 +108,21 @@ static void disconnected_client_keeps_session_for_5_seconds(void **state)
     assert_false(abandoned_after(fixture, session, 59 * SECOND_NS));
 }
 
-static void restart_counts_as_disconnect(void **state)
+static void session_outlasts_restart_by_a_minute(void **state)
 {
     struct fixture *fixture = *state;
     uint32_t gone = open_session(fixture, 1), back = open_session(fixture, 2);
     txn_sessions_close(fixture->sessions);
     open_txns(fixture);
     assert_true(txn_sessions_is_disconnected(fixture->sessions, gone));
-    assert_false(abandoned_after(fixture, gone, 4 * SECOND_NS));
-    assert_true(abandoned_after(fixture, gone, 6 * SECOND_NS));
+    assert_false(abandoned_after(fixture, gone, 59 * SECOND_NS));
+    assert_true(abandoned_after(fixture, gone, 61 * SECOND_NS));
     assert_int_equal(open_session(fixture, 2), back);
-    assert_false(abandoned_after(fixture, back, 59 * SECOND_NS));
+    assert_false(txn_sessions_is_disconnected(fixture->sessions, back));
+    /* unless others need the session */
+    for (uint32_t client = 3; open_session(fixture, client) != UINT32_MAX;)
+        client++;
+    assert_true(abandoned_after(fixture, gone, 6 * SECOND_NS));
 }
 
 static void idle_sessions_expire_sooner_when_full(void **state)
@@ -207,7 +211,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(idle_client_keeps_session_for_a_minute, setup, teardown),
         cmocka_unit_test_setup_teardown(disconnected_client_keeps_session_for_5_seconds, setup, teardown),
-        cmocka_unit_test_setup_teardown(restart_counts_as_disconnect, setup, teardown),
+        cmocka_unit_test_setup_teardown(session_outlasts_restart_by_a_minute, setup, teardown),
         cmocka_unit_test_setup_teardown(idle_sessions_expire_sooner_when_full, setup, teardown),
         cmocka_unit_test_setup_teardown(largest_tenant_loses_sessions_first, setup, teardown),
         cmocka_unit_test_setup_teardown(disconnected_sessions_are_not_evicted, setup, teardown),
