@@ -71,17 +71,24 @@ const struct file_format *file_format_from_head(const void *head, size_t bytes)
     return NULL;
 }
 
-/** Returns true if the bytes are ASCII text with a digit, and with a comma or a line break. */
+/** Returns true if the bytes are text with a digit, and with a comma or a line break. The text may be UTF-16 with a
+ * byte order mark, and an eighth of its bytes may be outside ASCII, as in the names of columns. */
 static bool is_table_of_text(const unsigned char *head, size_t bytes)
 {
+    if (bytes < TEXT_BYTES_MIN)
+        return false;
+    bool is_utf16 = memcmp(head, "\xff\xfe", 2) == 0 || memcmp(head, "\xfe\xff", 2) == 0;
     bool has_digit = false, has_separator = false;
-    for (size_t i = 0; i < bytes && i < FILE_FORMAT_HEAD_BYTES; i++) {
-        if (head[i] > '~' || !(isprint(head[i]) || isspace(head[i])))
+    size_t end = bytes < FILE_FORMAT_HEAD_BYTES ? bytes : FILE_FORMAT_HEAD_BYTES, others = 0;
+    for (size_t i = is_utf16 ? 2 : 0; i < end; i++) {
+        bool is_control = head[i] < ' ' && !isspace(head[i]);
+        if (is_control && !is_utf16)
             return false;
+        others += head[i] > '~' || (is_control && head[i] != 0);
         has_digit |= isdigit(head[i]) != 0;
         has_separator |= head[i] == ',' || head[i] == '\n';
     }
-    return bytes >= TEXT_BYTES_MIN && has_digit && has_separator;
+    return others <= end / 8 && has_digit && has_separator;
 }
 
 const struct file_format *file_format_from_input(const char *name, const void *head, size_t bytes, bool expects_numbers)

@@ -123,6 +123,8 @@ class Refusals(unittest.TestCase):
             safetensors = b"\2\0\0\0\0\0\0\0" + b'{"w":1}'
             for data in lines, b"\xef\xbb\xbf" + lines, pickle.dumps([1.5], 4), pickle.dumps([1.5], 5), safetensors, b"\x89HDF\r\n\x1a\n":
                 refused("load", "-", "a", stdin=data)
+            for encoding in "utf-8", "latin-1", "utf-16":
+                refused("load", "-", "a", stdin=("Größe;Maß\r\n" + "1,5;2,5\r\n" * 8).encode(encoding))
             for arguments in ("a", path), (address, 512, path), ("a", grid.path("a.NPZ")), (0, "all", grid.path("a.mcsnap")):
                 refused("save", *arguments)
             self.assertEqual((path.exists(), grid.mcomp("save", "--npy", "a", "-").stdout[-512:]), (False, npy[-512:]))
