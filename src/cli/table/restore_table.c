@@ -102,12 +102,12 @@ static enum cli_exit sort_segments(struct table_restore *restore)
 
 static enum cli_exit report_failure(const struct table_restore *restore, const struct mcomp_error *error)
 {
-    if (error->status == MCOMP_RESOURCE_EXHAUSTED)
-        cli_message(restore->cli,
-                    "nothing was changed. The grid needs space for the restored table next to the present "
-                    "one, unless you first drop that with 'mcomp table drop'");
-    else
-        cli_message(restore->cli, "nothing was changed");
+    /* Dropping the present table is no safe advice: one that has filled the grid may not fit when it grows again. */
+    cli_message(restore->cli, "table %s was not changed%s", restore->name,
+                error->status == MCOMP_RESOURCE_EXHAUSTED
+                    ? ". The grid needs space for the restored table, next to any present one: free some, add a "
+                      "node, or restore the whole snapshot, which needs none"
+                    : "");
     return cli_fail(restore->cli, error, false);
 }
 

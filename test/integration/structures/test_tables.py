@@ -446,7 +446,8 @@ class Commands(TableCase):
             table[[-1]] = 2
             grid.create_region("filler", 22 << 20)
             done = real.mcomp("snapshot", "restore", "--yes", "newest", "dict/t", check=False)
-            self.assertEqual((done.returncode, b"nothing was changed" in done.stderr), (1, True), done.stderr)
+            self.assertEqual((done.returncode, b"table t was not changed" in done.stderr), (1, True), done.stderr)
+            self.assertNotIn(b"table drop", done.stderr)  # it might not fit even then
             self.assertEqual((len(table), table[[-1]][0, 0]), (1, 2))
             self.assertNotIn(b"restoring", real.mcomp("region", "list").stdout)
 
