@@ -3,6 +3,7 @@
 """Arrays and tables with the real PyTorch, and the example that trains with it. Unless this Python has PyTorch, the test restarts
 in a cached virtual environment, which takes 6 GiB."""
 
+import copy
 import importlib.util
 import io
 import os
@@ -64,8 +65,9 @@ class PyTorch(unittest.TestCase):
         cls.array[:] = cls.expected
 
     def test_a_conversion_reads_once(self):
+        kind = type(self.array)
         for convert in (torch.as_tensor, torch.tensor, torch.asarray, torch.from_dlpack):
-            with mock.patch.object(self.grid, "_steps_within", wraps=self.grid._steps_within) as transfer:
+            with mock.patch.object(kind, "_fetch", autospec=True, side_effect=kind._fetch) as transfer:
                 torch.testing.assert_close(convert(self.array[::-2].T), self.expected.flip(0)[::2].T)
             self.assertEqual(transfer.call_count, 1, convert)
 
@@ -118,6 +120,121 @@ class PyTorch(unittest.TestCase):
             with torch.no_grad():
                 torch.testing.assert_close(ours(torch.arange(50)), local.weight, msg=f"{optimizer}, seed {seed}")
             table.drop()
+
+    def create_models(self):
+        """Returns two equal models, of which the first has its embeddings in a table."""
+        table = self.grid.table("habits", 3, optimizer=mcomp.SGD(0.5), seed=1)
+        self.addCleanup(table.drop)
+        local = torch.nn.Embedding.from_pretrained(torch.tensor(table[np.arange(9)]), freeze=False)
+        torch.manual_seed(1)
+        layer = torch.nn.Linear(3, 2)
+        return torch.nn.Sequential(Embedding(table), layer), torch.nn.Sequential(local, copy.deepcopy(layer))
+
+    def test_what_is_done_to_gradients_reaches_the_table(self):
+        ids = torch.tensor([[1, 4, 1], [7, 1, 4]])
+
+        def backward(model):
+            (9 * model(ids).square().sum() + model(ids[0] + 1).sum()).backward()
+
+        def clip_norm(model, _):
+            backward(model)
+            backward(model)
+            torch.nn.utils.clip_grad_norm_(model.parameters(), 0.7)
+
+        def clip_value(model, _):
+            backward(model)
+            torch.nn.utils.clip_grad_value_(model.parameters(), 0.3)
+
+        def discard(model, optimizer):
+            for clear in model.zero_grad, optimizer.zero_grad, lambda: model.zero_grad(set_to_none=False):
+                model(ids + 1).sum().backward()
+                clear()
+            model(ids).sum().backward()
+
+        def scale(model, optimizer):
+            scaler = torch.amp.GradScaler("cpu")
+            scaler.scale(model(ids).square().sum()).backward()
+            scaler.unscale_(optimizer)
+            torch.nn.utils.clip_grad_norm_(model.parameters(), 0.7)
+
+        def penalize(model, _):
+            (model(ids).sum() + model[1].weight.square().sum()).backward()
+            sum(0 * one.square().sum() for one in model.parameters()).backward()
+
+        def compiled(model, _):
+            torch.compile(model, backend="aot_eager")(ids).sum().backward()
+
+        def freeze(model, _):
+            model[0].requires_grad_(False)
+            backward(model)
+
+        ours, theirs = self.create_models()
+        for habit in clip_norm, clip_value, discard, scale, penalize, compiled, freeze:
+            for model in ours, theirs:
+                optimizer = torch.optim.SGD(model.parameters(), lr=0.5)
+                optimizer.zero_grad()
+                habit(model, optimizer)
+                optimizer.step()
+            ours[0].step()
+            torch.testing.assert_close(ours[0](torch.arange(9)), theirs[0].weight, msg=habit.__name__)
+            torch.testing.assert_close(ours[1].weight, theirs[1].weight, msg=habit.__name__)
+
+    def test_steps_that_cannot_be_taken(self):
+        model, ids = self.create_models()[0], torch.arange(9)
+        optimizer, scaler = torch.optim.SGD(model.parameters(), lr=0.5), torch.amp.GradScaler("cpu")
+        before = model[0].table[ids.numpy()]
+        scaler.scale(1e36 * model[0](ids).sum()).backward()
+        scaler.step(optimizer)
+        scaler.update()
+        model[0].step()
+        self.assertEqual(scaler.get_scale(), 32768)
+        model(ids).sum().backward()
+        model[1].weight.grad.fill_(torch.inf)  # only another parameter overflows
+        torch.nn.utils.clip_grad_norm_(model.parameters(), 1)
+        model[0].step()
+        (torch.inf * model(ids).sum()).backward()
+        self.assertRaises(ValueError, model[0].step)
+        model(ids).sum().backward()
+        optimizer.zero_grad()
+        self.assertRaisesRegex(RuntimeError, "call step\\(\\) before it", model[0].step)
+        np.testing.assert_array_equal(model[0].table[ids.numpy()], before)
+
+    def test_the_rows_have_the_type_of_the_model(self):
+        model, ids = self.create_models()[0], torch.arange(2)
+        for dtype in torch.float16, torch.bfloat16, torch.float64:
+            before = model[0].table[ids.numpy()]
+            self.assertEqual(model.to(dtype)(ids).dtype, dtype)
+            model[0](ids).sum().backward()
+            model[0].step()
+            np.testing.assert_array_equal(model[0].table[ids.numpy()], before - 0.5)
+
+    def test_a_model_is_not_saved_without_its_rows(self):
+        model, ids = self.create_models()[0], torch.arange(2)
+        model(ids).sum().backward()
+        for save in copy.deepcopy, lambda model: torch.save(model, io.BytesIO()), lambda model: model.state_dict():
+            self.assertRaisesRegex(TypeError, "lack the rows", save, model)
+        model[0].external_rows = True
+        model.load_state_dict(model.state_dict())
+        before, other = model[0].table[ids.numpy()], copy.deepcopy(model)
+        other[0](ids).sum().backward()
+        other[0].step()
+        np.testing.assert_array_equal(model[0].table[ids.numpy()], before - 0.5)
+
+    def test_distributed_data_parallel(self):
+        ours, theirs = self.create_models()
+        self.enterContext(mock.patch.dict(os.environ, GLOO_SOCKET_IFNAME="lo"))
+        torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
+        self.addCleanup(torch.distributed.destroy_process_group)
+        for model in ours, theirs:
+            parallel = torch.nn.parallel.DistributedDataParallel(model, gradient_as_bucket_view=True)
+            optimizer = torch.optim.SGD(model.parameters(), lr=0.5)
+            for _ in range(3):
+                optimizer.zero_grad()
+                parallel(torch.tensor([1, 4, 1])).square().sum().backward()
+                torch.nn.utils.clip_grad_norm_(model.parameters(), 0.7)
+                optimizer.step()
+                ours[0].step()
+        torch.testing.assert_close(ours[0](torch.arange(9)), theirs[0].weight)
 
     def train(self, epochs):
         """Runs the example, and returns its output."""
