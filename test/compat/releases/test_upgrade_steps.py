@@ -120,12 +120,15 @@ class UpgradeSteps(unittest.TestCase):
         self.assertIn(KEY, done.stderr, name)
 
     def assert_configurations_agree(self) -> None:
-        """Asks each machine's own commands, whether old or new."""
+        """Asks all machines for the health, and the upgraded ones for a diagnosis, as docs/run/upgrade.md says. The old
+        doctor takes a new server's hash of a file with `defaults` for that of another file."""
         for machine in self.machines:
-            findings = json.loads(machine.run(machine.installed, "--timeout", PATIENCE, "--json", "doctor").stdout)
-            findings = [one for one in findings if one["check"] == "configuration"]
             with self.subTest(machine.installed):
                 self.assertFalse({"rights_differ", "config_file"} & set(machine.list_causes()))
+                if machine.installed != program("mcomp"):
+                    continue
+                findings = json.loads(machine.run(machine.installed, "--timeout", PATIENCE, "--json", "doctor").stdout)
+                findings = [one for one in findings if one["check"] == "configuration"]
                 self.assertIn({one["state"] for one in findings}, [{"ok"}, {"hint"}], findings)  # hint: not compared
 
     def check_upgrade(self) -> None:
