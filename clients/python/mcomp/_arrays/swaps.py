@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import threading
 import weakref
-from collections import deque
 from typing import Any, NamedTuple
 
 from .assign import assign
@@ -29,7 +28,7 @@ def _read_both(first: ArrayBase, second: ArrayBase) -> tuple[bytes, bytes]:
 
 class _Swaps(threading.local):
     def __init__(self) -> None:
-        self.views: deque[weakref.ref[ArrayBase]] = deque(maxlen=2)  # the thread's newest views of rows
+        self.newest: weakref.ref[ArrayBase] | None = None  # the thread's newest view
         self.half: _HalfSwap | None = None
 
     def assign_row(self, target: ArrayBase, value: Any) -> None:
@@ -41,10 +40,8 @@ class _Swaps(threading.local):
         if half and value is half.view() and target.layout.is_same(half.source):
             run_blocking(assign(target, half.overwritten if _read_both(value, target) == half.contents else value))
             return
-        # Programs also swap records through a variable, whose view is older than the value.
-        candidates = list(self.views)[0 if target.dtype.names and not target.ndim else -1 :]
-        view = next((reference for reference in candidates if target._is_same(reference())), None)
-        if view is None:
+        view = self.newest
+        if view is None or not target._is_same(view()):
             run_blocking(assign(target, value))
             return
         overwritten = run_blocking(target._fetch())
