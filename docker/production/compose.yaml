@@ -85,8 +85,13 @@ services:
       - sh
       - -ec
       - |
+        applied=machines/web/mcomp.cfg
+        if [ -f $$applied ] && [ -z "$${UNDO:-}" ] && ! mcomp config check --replaces $$applied mcomp.cfg >/dev/null; then
+          echo "Nothing was changed. If you mean to undo a revocation, use: docker compose run --rm -e UNDO=1 init" >&2
+          exit 1
+        fi
         mcomp init --production .
-        install -D -m 644 mcomp.cfg machines/web/mcomp.cfg
+        install -D --compare --backup=numbered -m 644 mcomp.cfg $$applied
         [ ! -d users/web ] || cp -rT users/web machines/web/tls
         chown -R --reference=. tls users 2>/dev/null || true
         [ ! -d users ] || find users -mindepth 1 -exec chgrp 7100 {} + -exec chmod g+rX {} +

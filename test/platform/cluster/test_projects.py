@@ -65,6 +65,17 @@ class Shipped(unittest.TestCase):
             self.assertIn("5 of 5 nodes up", project.mcomp("status"))
             self.assertLess(before, set(project.running()))
 
+    def check_old_files_are_refused(self, project: Project) -> None:
+        """Revokes a certificate, and puts the earlier file back."""
+        applied = project.directory / "machines/node-0/mcomp.cfg"
+        project.edit("mcomp.cfg", "^security { }", 'security { revoked = "1234" }')
+        project.compose("run", "--rm", "-T", "init")
+        project.edit("mcomp.cfg", ' revoked = "1234"', "")
+        project.compose("run", "--rm", "-T", "init", check=False)
+        self.assertIn('revoked = "1234"', applied.read_text())
+        project.compose("run", "--rm", "-T", "-e", "UNDO=1", "init")
+        self.assertNotIn('revoked = "1234"', applied.read_text())
+
     def check_application_service(self, project: Project) -> None:
         """Runs the manual's service as a user that does not own the key."""
         manual = pathlib.Path(TOP, "docs/run/containers.md").read_text()
@@ -79,6 +90,7 @@ class Shipped(unittest.TestCase):
         with Project("production") as project:
             self.check_first_steps(project)
             self.check_application_service(project)
+            self.check_old_files_are_refused(project)
             for service, keys in (("node-0", ["node-0.key", "node-2.key"]), ("web", ["user.key"])):
                 found = docker("exec", project.container(service), "grep", "-rl", "PRIVATE", "/etc/mcomp")
                 self.assertEqual(sorted(map(os.path.basename, found.split())), keys)
