@@ -189,6 +189,8 @@ type OperationCount = pbOperationCount
 //	AccessHash                 uint32 // of the revocations and users' rights in effect; 0 without TLS
 //	StalledPeers               []uint32
 //	UntrustedPeers             []uint32
+//	UnreachableSnapshotPeers   []uint32 // like unreachable_peers, for the snapshot processes next to those servers
+//	RefusesConnections         bool // a client was refused in the last 10 s, because of max_connections
 //	ConfigProblem              string
 //	CertificateProblem         string
 //	FileAccessHash             uint32 // hash of the rights in the last usable mcomp.cfg on the disk, and of the CAs in effect

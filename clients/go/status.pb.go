@@ -622,8 +622,10 @@ type pbStatusResult struct {
 	UnresolvedPeers  []uint32 `protobuf:"varint,159,rep,packed,name=unresolved_peers,json=unresolvedPeers,proto3" json:"unresolved_peers,omitempty"`
 	AccessHash       uint32   `protobuf:"varint,160,opt,name=access_hash,json=accessHash,proto3" json:"access_hash,omitempty"` // of the revocations and users' rights in effect; 0 without TLS
 	// Like unreachable_peers: the processes with which TCP connects but a message of a full packet fails, and those with which authentication fails.
-	StalledPeers   []uint32 `protobuf:"varint,200,rep,packed,name=stalled_peers,json=stalledPeers,proto3" json:"stalled_peers,omitempty"`
-	UntrustedPeers []uint32 `protobuf:"varint,201,rep,packed,name=untrusted_peers,json=untrustedPeers,proto3" json:"untrusted_peers,omitempty"`
+	StalledPeers             []uint32 `protobuf:"varint,200,rep,packed,name=stalled_peers,json=stalledPeers,proto3" json:"stalled_peers,omitempty"`
+	UntrustedPeers           []uint32 `protobuf:"varint,201,rep,packed,name=untrusted_peers,json=untrustedPeers,proto3" json:"untrusted_peers,omitempty"`
+	UnreachableSnapshotPeers []uint32 `protobuf:"varint,231,rep,packed,name=unreachable_snapshot_peers,json=unreachableSnapshotPeers,proto3" json:"unreachable_snapshot_peers,omitempty"` // like unreachable_peers, for the snapshot processes next to those servers
+	RefusesConnections       bool     `protobuf:"varint,232,opt,name=refuses_connections,json=refusesConnections,proto3" json:"refuses_connections,omitempty"`                            // a client was refused in the last 10 s, because of max_connections
 	// Why the next start would fail, or a reload is refused: because of mcomp.cfg, or of the certificate, key or CA file. Human-readable; empty if all is well.
 	ConfigProblem      string `protobuf:"bytes,202,opt,name=config_problem,json=configProblem,proto3" json:"config_problem,omitempty"`
 	CertificateProblem string `protobuf:"bytes,203,opt,name=certificate_problem,json=certificateProblem,proto3" json:"certificate_problem,omitempty"`
@@ -1375,6 +1377,20 @@ func (x *pbStatusResult) GetUntrustedPeers() []uint32 {
 	return nil
 }
 
+func (x *pbStatusResult) GetUnreachableSnapshotPeers() []uint32 {
+	if x != nil {
+		return x.UnreachableSnapshotPeers
+	}
+	return nil
+}
+
+func (x *pbStatusResult) GetRefusesConnections() bool {
+	if x != nil {
+		return x.RefusesConnections
+	}
+	return false
+}
+
 func (x *pbStatusResult) GetConfigProblem() string {
 	if x != nil {
 		return x.ConfigProblem
@@ -1692,7 +1708,7 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"\x0eOperationCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\x04R\x06errors\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xf2#\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xe3$\n" +
 	"\fStatusResult\x12\x12\n" +
 	"\x04grid\x18\x01 \x01(\tR\x04grid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
@@ -1810,7 +1826,9 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"\vaccess_hash\x18\xa0\x01 \x01(\rR\n" +
 	"accessHash\x12$\n" +
 	"\rstalled_peers\x18\xc8\x01 \x03(\rR\fstalledPeers\x12(\n" +
-	"\x0funtrusted_peers\x18\xc9\x01 \x03(\rR\x0euntrustedPeers\x12&\n" +
+	"\x0funtrusted_peers\x18\xc9\x01 \x03(\rR\x0euntrustedPeers\x12=\n" +
+	"\x1aunreachable_snapshot_peers\x18\xe7\x01 \x03(\rR\x18unreachableSnapshotPeers\x120\n" +
+	"\x13refuses_connections\x18\xe8\x01 \x01(\bR\x12refusesConnections\x12&\n" +
 	"\x0econfig_problem\x18\xca\x01 \x01(\tR\rconfigProblem\x120\n" +
 	"\x13certificate_problem\x18\xcb\x01 \x01(\tR\x12certificateProblem\x12)\n" +
 	"\x10file_access_hash\x18\xcc\x01 \x01(\rR\x0efileAccessHash\x12#\n" +

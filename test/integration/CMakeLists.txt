@@ -314,7 +314,7 @@ elseif(MCOMP_SANITIZE STREQUAL thread)
 endif()
 
 if(NOT MCOMP_SANITIZE)
-  mcomp_some_integration_tests(half_failures half_failures 0 state_disk_hangs blocks_no_restart link_is_cut_outbound small_packets)
+  mcomp_some_integration_tests(half_failures half_failures 0 state_disk_hangs blocks_no_restart link_is_cut_outbound small_packets snapshot_port)
   set_tests_properties(integration-half_failures PROPERTIES SKIP_RETURN_CODE 77 COST 150)
   foreach(rows state journal snapshots only slow link dns file)
     mcomp_some_integration_tests(half_failures_${rows} half_failures 0 test_${rows}_)

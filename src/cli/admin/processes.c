@@ -69,6 +69,7 @@ static void decode_status(struct process_state *state, const struct query *query
         .disk_bytes = status->disk_bytes,
         .disk_free_bytes = status->disk_free_bytes,
         .has_probes = status->has_probes,
+        .refuses_connections = status->refuses_connections,
         .disk_hangs = status->disk_hangs,
         .memory_deleted = status->memory_deleted,
         .slow_sync_ns = status->slow_sync_ns,
@@ -100,6 +101,9 @@ static void decode_status(struct process_state *state, const struct query *query
     set_links(state, status->untrusted_peers, status->n_untrusted_peers, LINK_UNTRUSTED);
     set_links(state, status->unreachable_peers, status->n_unreachable_peers, LINK_UNREACHABLE);
     set_links(state, status->unresolved_peers, status->n_unresolved_peers, LINK_UNRESOLVED);
+    for (size_t i = 0; i < status->n_unreachable_snapshot_peers; i++)
+        if (status->unreachable_snapshot_peers[i] < 2 * GRID_NODES_MAX)
+            state->is_snapshot_peer_unreachable[status->unreachable_snapshot_peers[i]] = true;
 }
 
 static enum mcomp_status request_status(struct mcomp *grid, uint32_t node, query_taker *handler, void *arg,

@@ -45,6 +45,8 @@ struct process_state {
     struct config_endpoint own_address; /* Zero if unknown. */
     enum runner runner;
     uint8_t link[2 * GRID_NODES_MAX]; /* An enum link_state for each other process, at 2 * node + side. */
+    bool is_snapshot_peer_unreachable[2 * GRID_NODES_MAX];
+    bool refuses_connections; /* Those of other clients. */
 };
 
 struct process_survey {

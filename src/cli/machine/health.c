@@ -41,6 +41,7 @@ static const struct {
     [CAUSE_DISK_SLOW] = {"disk_slow", "disk", "disk slow", HEALTH_WARNING},
     [CAUSE_COUNCIL] = {"council", NULL, NULL, HEALTH_DEGRADED},
     [CAUSE_ONE_COPY] = {"one_copy", NULL, NULL, HEALTH_DEGRADED},
+    [CAUSE_SNAPSHOT_LINK_DOWN] = {"snapshot_link_down", "network", "snapshot port", HEALTH_WARNING},
     [CAUSE_SNAPSHOTS] = {"snapshots", NULL, NULL, HEALTH_WARNING},
     [CAUSE_MEMORY_LOW] = {"memory_low", "grid", NULL, HEALTH_WARNING},
     [CAUSE_CERTIFICATE_EXPIRING] = {"certificate_expiring", NULL, NULL, HEALTH_WARNING},
@@ -238,7 +239,7 @@ static void check_revocation(struct grid_view *view, uint32_t index)
 static void check_connections(struct grid_view *view, uint32_t index)
 {
     const uint32_t machine = get_machine(view, index);
-    if (get_error_reason(view, index) == REASON_CONNECTIONS_FULL)
+    if (get_error_reason(view, index) == REASON_CONNECTIONS_FULL || get_process(view, index)->refuses_connections)
         add_cause(view, CAUSE_CONNECTIONS_FULL, machine, "close some clients, or raise server.max_connections",
                   "the server of node %" PRIu32 " on machine %s has reached max_connections, and refuses new clients",
                   index / 2, view->machines.host[machine]);
@@ -428,6 +429,25 @@ static void check_peers(struct grid_view *view, uint32_t index)
             add_cause(view, CAUSE_DNS_FAILED, machine, REMEDY_AT(view, REMEDY_REPAIR_DNS, machine),
                       "DNS fails on machine %s (it cannot resolve %s)", view->machines.host[machine],
                       view->machines.host[get_machine(view, peer)]);
+    }
+}
+
+/** Reports the first snapshot process that a server cannot reach, unless an outage explains that. */
+static void check_snapshot_ports(struct grid_view *view)
+{
+    const uint32_t count = 2 * view->survey.nodes;
+    if (causes_find(&view->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE) ||
+        (view->snapshot_error[0] && view->snapshot_leader == MCOMP_NO_NODE))
+        return;
+    for (uint32_t i = 0; i < count * count; i++) {
+        const uint32_t index = i / count, peer = i % count, from = get_machine(view, index),
+                       to = get_machine(view, peer);
+        if (!get_process(view, index)->is_snapshot_peer_unreachable[peer] || from == NO_MACHINE || to == NO_MACHINE)
+            continue;
+        add_cause(view, CAUSE_SNAPSHOT_LINK_DOWN, to, "check that it runs, and that no firewall blocks its port",
+                  "machine %s cannot reach the snapshot process of node %" PRIu32 " on machine %s",
+                  view->machines.host[from], peer / 2, view->machines.host[to]);
+        return;
     }
 }
 
@@ -673,5 +693,6 @@ void health_assess(struct grid_view *view)
                   "%s",
                   view->snapshot_leader == MCOMP_NO_NODE ? "the snapshot processes do not respond"
                                                          : "the last snapshot failed");
+    check_snapshot_ports(view);
     conclude(view);
 }

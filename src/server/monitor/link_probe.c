@@ -40,8 +40,9 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* Held during a step, 
 static const struct config *grid;                        /* NULL once stopped. */
 static struct peer peers[PEERS_MAX];                     /* Indexed by 2 * node + side, as are the next two. */
 static uint32_t self, cursor;
-static uint32_t exchanges;     /* Number in progress. */
-static uint32_t exchange_turn; /* Counts through all home processes, and then all second ones. */
+static struct peer snapshot_peers[PEERS_MAX]; /* The snapshot process of each peer. It gets no exchanges. */
+static uint32_t exchanges;                    /* Number in progress. */
+static uint32_t exchange_turn;                /* Counts through all home processes, and then all second ones. */
 static uint64_t tick, until_tick_ns;
 
 static const struct config_endpoint *get_endpoint(uint32_t index)
@@ -151,6 +152,23 @@ static void run_tick(uint32_t count)
     }
 }
 
+static void test_snapshot_peers(uint32_t count)
+{
+    for (uint32_t index = 0, tests = 0; index < count; index++) {
+        struct peer *peer = &snapshot_peers[index];
+        const struct config_endpoint *endpoint = config_endpoint_of(
+            config_addresses(grid, index / 2), index % 2 ? CONFIG_SECOND_SNAPSHOT : CONFIG_HOME_SNAPSHOT);
+        check_test(peer, true);
+        /* A machine that is down tells nothing about its snapshot ports. */
+        if (is_local(index) || !endpoint->host[0] || peers[index].connect_failures > 1) {
+            peer->connect_failures = 0;
+        } else if (tick >= peer->due_tick && tests++ < TESTS_PER_TICK) {
+            start_test(peer, endpoint);
+            check_test(peer, false);
+        }
+    }
+}
+
 static uint64_t run_step(void)
 {
     LOCK_GUARD(&lock);
@@ -158,6 +176,7 @@ static uint64_t run_step(void)
     if (until_tick_ns == 0) {
         until_tick_ns = TICK_NS;
         run_tick(count);
+        test_snapshot_peers(count);
     }
     for (uint32_t i = 0; i < count; i++)
         if (peers[i].has_exchange)
@@ -187,12 +206,15 @@ void link_probe_stop(void)
 void link_probe_fill(Mcomp__V1__StatusResult *status)
 {
     static _Thread_local uint32_t unreachable[PEERS_MAX], unresolved[PEERS_MAX], stalled[PEERS_MAX],
-        untrusted[PEERS_MAX];
+        untrusted[PEERS_MAX], snapshots[PEERS_MAX];
+    status->unreachable_snapshot_peers = snapshots;
     status->stalled_peers = stalled;
     status->untrusted_peers = untrusted;
     status->unreachable_peers = unreachable;
     status->unresolved_peers = unresolved;
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
+        if (snapshot_peers[i].connect_failures >= FAILURES_MAX)
+            snapshots[status->n_unreachable_snapshot_peers++] = i;
         if (peers[i].lookup_failures >= FAILURES_MAX)
             unresolved[status->n_unresolved_peers++] = i;
         else if (peers[i].connect_failures >= FAILURES_MAX)

@@ -3,7 +3,8 @@
  *  links and names that are unused until then. The result is only reported, and never changes a role.
  *
  *  Most tests are only a TCP handshake. One peer at a time also gets a link_exchange.h, so that the cost of those does
- *  not grow with the grid. */
+ *  not grow with the grid. The snapshot processes' ports get the handshake too, since a firewall may block only them.
+ */
 #ifndef SERVER_MONITOR_LINK_PROBE_H
 #define SERVER_MONITOR_LINK_PROBE_H
 

@@ -51,7 +51,10 @@ static enum mcomp_status impersonate(struct conn *conn, const Mcomp__V1__Imperso
     struct tenant *tenant = tenants_acquire_user(&server->tenants, &rights->identity);
     if (!tenant)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
-    return conn_change_tenant(conn, tenant) ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
+    if (conn_change_tenant(conn, tenant))
+        return MCOMP_OK;
+    server_record_full(conn->io->server);
+    return err_set(err, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
 }
 
 enum execute_result run_impersonate(const struct executor *executor, const struct wire_request *request,

@@ -138,6 +138,18 @@ class HalfFailures(unittest.TestCase):
                     grid.start(FAULTY)
                     wait_until(has_two_copies)
 
+    def test_link_to_a_snapshot_port_is_blocked(self) -> None:
+        with ProductionGrid(FAULTY, ()) as self.grid:
+            self.noted_at, self.verdict = time.monotonic(), ""
+            self.wait_until_healthy()
+            sender = (FAULTY + 1) % len(HOSTS)
+            port = re.findall(rf'snapshot_address *= "{HOSTS[FAULTY]}:(\d+)"', self.grid.config.read_text())[-1]
+            self.grid.network.lose(sender, FAULTY, port)
+            text = rf"machine {HOSTS[sender]} cannot reach the snapshot process of node \d on machine {HOSTS[FAULTY]}"
+            wait_until(lambda: re.search(text, str(self.read_view()["health"]["causes"])), what="the cause")
+            self.grid.network.lose_nothing(sender, FAULTY, port)
+            self.wait_until_healthy()
+
     def note(self, text: str) -> None:
         before, self.noted_at = self.noted_at, time.monotonic()
         print(f"{time.strftime('%T')} +{self.noted_at - before:.1f} s: {text}", file=sys.stderr, flush=True)

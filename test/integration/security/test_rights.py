@@ -872,6 +872,20 @@ class Rights(unittest.TestCase):
 
 
 class Gateways(unittest.TestCase):
+    def test_an_administrator_sees_that_users_are_refused(self) -> None:
+        with Grid(tls=True, server="max_connections = 2", migration="off", start=False) as grid:
+            grid.write_config(**{'user "ana"': 'read = "all"'})
+            grid.start()
+            ana = grid.authorities[grid.name].user("ana").environment()
+
+            def is_reported() -> bool:
+                with contextlib.suppress(OSError, wire.Closed, wire.Malformed):  # a refusal has the id 0
+                    self.enterContext(wire.Connection(grid.port(), tls=True, environment=ana))
+                return b"has reached max_connections" in grid.mcomp("doctor", check=False).stdout
+
+            self.assertFalse(is_reported())
+            wait_until(is_reported, what="the report")
+
     def test_a_gateway_shares_connections_as_its_user(self) -> None:
         """It gets none of those that are reserved for nodes and administrators, and yields to other users."""
         with Grid(tls=True, server="max_connections = 4", migration="off", start=False) as grid:
