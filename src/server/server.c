@@ -52,7 +52,6 @@
 #include "storage/snapshot/file.h"
 
 #define MOVING_MAX 32u /* connections above max_connections, of clients that move from TCP to the Unix socket */
-#define REFUSAL_REPORTED_NS UINT64_C(10000000000) /* For how long the status reports a refused connection. */
 #define STUCK_NS UINT64_C(30000000000) /* far above what a busy machine costs a thread */
 #define DRAIN_STALL_S 6u /* above the time that clients get to read their last replies */
 #define ID_TAG 0x08 /* of Request.id, with which every encoder begins */
@@ -619,7 +618,7 @@ const struct listener_refusal *server_serve(void *arg, struct channel *channel)
         if (!tenant)
             return &listener_no_memory;
         tenants_release(&server->tenants, tenant);
-        server_record_full(server);
+        tenants_record_refusal(&server->tenants);
         return &full;
     }
     uint32_t io = server->next_io++ % server->config.server.io_threads;
@@ -752,8 +751,7 @@ void server_fill_status(struct server *server, Mcomp__V1__StatusResult *result)
     result->connections = atomic_load(&server->tenants.connections);
     result->connections_accepted = atomic_load(&server->accepted);
     result->connections_refused = atomic_load(&server->refused);
-    const uint64_t full_ns = atomic_load(&server->full_ns);
-    result->refuses_connections = full_ns && clock_mono_ns() < full_ns + REFUSAL_REPORTED_NS;
+    result->refuses_connections = tenants_have_refused(&server->tenants);
     for (uint32_t i = 0; i < config->server.io_threads; i++)
         add_stats(result, &server->io[i]->stats);
     for (uint32_t i = 0; i < config->server.workers; i++)

@@ -7,7 +7,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/clock.h"
 #include "config/config.h"
 #include "core/council/table.h"
 #include "net/daemon/listener.h"
@@ -53,7 +52,6 @@ struct server {
     _Atomic bool exposed;              /* there is no TLS, and other machines can connect */
     struct tenants tenants;
     _Atomic uint64_t accepted, refused;
-    _Atomic uint64_t full_ns; /* When a client was last refused because of max_connections, or 0. */
     struct buffers buffers;
 };
 
@@ -82,13 +80,6 @@ void server_tell_refused(const struct node *node, struct channel *channel, enum 
 void server_renew_rights(struct server *server);
 
 #define SERVER_FULL_TEXT "the node has reached max_connections; try again later"
-
-/** Makes the status report for a while that a client was refused with that text. Any thread. */
-static inline void server_record_full(struct server *server)
-{
-    atomic_store(&server->full_ns, clock_mono_ns());
-}
-
 #define SERVER_STUCK_BYTES 80u
 
 /** Does an I/O thread stand still, though each has something to do once a second? Then text says which, and for how long. Any thread, while they run. */

@@ -57,7 +57,7 @@ static void refuse_excess(struct conn *conn)
         conn_commit(conn, reply_put_error_for(&server->node, &conn->caller, out, &(struct wire_request){0},
                                               MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT));
     atomic_fetch_add(&server->refused, 1);
-    server_record_full(server);
+    tenants_record_refusal(&server->tenants);
     conn->state = CONN_CLOSING;
 }
 

@@ -7,10 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/crc32c.h"
 #include "net/tls/channel.h"
 #include "server/monitor/oplog.h"
 
+#define REFUSAL_RECENT_NS UINT64_C(10000000000)
 #define IPV6_NETWORK_BYTES 8u /* One host typically owns a whole /64 network. */
 
 void tenants_close(struct tenants *tenants)
@@ -102,6 +104,17 @@ static uint32_t count_connections(const struct tenants *tenants, const struct te
     for (uint32_t i = 0; i < tenants->io_threads; i++)
         count += atomic_load(&tenant->usage[i].connections);
     return count;
+}
+
+void tenants_record_refusal(struct tenants *tenants)
+{
+    atomic_store(&tenants->refused_ns, clock_mono_ns());
+}
+
+bool tenants_have_refused(const struct tenants *tenants)
+{
+    const uint64_t refused_ns = atomic_load(&tenants->refused_ns);
+    return refused_ns && clock_mono_ns() < refused_ns + REFUSAL_RECENT_NS;
 }
 
 bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own)

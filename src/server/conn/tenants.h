@@ -56,6 +56,7 @@ struct tenants {
     void *arg;
     _Atomic uint32_t connections; /* Currently open. */
     _Atomic uint32_t evicting;    /* Open connections that are being evicted. */
+    _Atomic uint64_t refused_ns;  /* When a client last got no slot, or 0. */
     pthread_mutex_t lock;         /* Guards the buckets. */
     LIST_HEAD(tenant_bucket, tenant) bucket[TENANT_BUCKETS];
 };
@@ -83,6 +84,12 @@ static inline bool tenant_must_yield(uint64_t most, uint64_t less)
 /** Returns true if no connection slot is free for the tenant. `own` is 1 if the connection in question is already
  *  counted as open, else 0. */
 bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant, uint32_t own);
+
+/** Records that a client was refused because no slot is free. */
+void tenants_record_refusal(struct tenants *tenants);
+
+/** Returns true if that has happened in the last 10 s. */
+bool tenants_have_refused(const struct tenants *tenants);
 
 /** Evicts a connection of the tenant that has the most. Returns false if no tenant has to yield to `newcomer`. */
 bool tenants_evict_for(struct tenants *tenants, const struct tenant *newcomer);

@@ -53,7 +53,7 @@ static enum mcomp_status impersonate(struct conn *conn, const Mcomp__V1__Imperso
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
     if (conn_change_tenant(conn, tenant))
         return MCOMP_OK;
-    server_record_full(conn->io->server);
+    tenants_record_refusal(&conn->io->server->tenants);
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED, SERVER_FULL_TEXT);
 }
 
