@@ -21,6 +21,12 @@ static inline struct config_endpoint *config_endpoint_of(const struct config_nod
     return (struct config_endpoint *)(void *)((char *)node + process * sizeof(struct config_endpoint));
 }
 
+/** Returns the address of a node's home or second server, as text. */
+static inline const char *config_server_address(const struct config_node *node, bool second)
+{
+    return second ? node->second_address.text : node->address.text;
+}
+
 /** Returns the current addresses of a listed node. */
 const struct config_node *config_addresses(const struct config *config, uint32_t node);
 

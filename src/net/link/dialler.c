@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/keep_alive.h"
+#include "config/addresses.h"
 #include "net/link/connector.h"
 #include "net/link/resolver.h"
 
@@ -259,6 +260,7 @@ void dialler_connect(struct dialler *dialler, uint32_t node)
     if (dial->state != DIAL_CLOSED)
         return;
     init_conns(dialler, node + 1);
+    dial->addresses = config_addresses(dialler->config, node);
     dial->next_address = 0;
     if (dial->resolved.twofold && dial->resolved.count > 0) { /* a DNS outage must not block a failover */
         ev_now_update(dialler->loop);
@@ -326,6 +328,12 @@ bool dialler_is_backing_off(const struct dialler *dialler, uint32_t node, uint64
 {
     const struct dialler_conn *dial = &dialler->dial[node];
     return dial->state == DIAL_CLOSED && now_ns < dial->backoff_until_ns;
+}
+
+bool dialler_has_moved(const struct dialler *dialler, uint32_t node)
+{
+    const struct dialler_conn *dial = &dialler->dial[node];
+    return dial->state != DIAL_CLOSED && dial->addresses != config_addresses(dialler->config, node);
 }
 
 bool dialler_is_drained(const struct dialler *dialler)

@@ -38,9 +38,10 @@ struct dialler_conn {
     struct dialler *dialler; /* borrowed */
     uint32_t node;
     enum dial_state state;
-    struct resolved resolved;           /* addresses for the current attempt */
-    size_t first_address, next_address; /* next_address counts from first_address, wrapping around */
-    uint32_t failures;                  /* consecutive failed attempts */
+    const struct config_node *addresses; /* borrowed; the node's addresses when the attempt started */
+    struct resolved resolved;            /* addresses for the current attempt */
+    size_t first_address, next_address;  /* next_address counts from first_address, wrapping around */
+    uint32_t failures;                   /* consecutive failed attempts */
     uint32_t timeouts;      /* timeouts of a responding peer since its last frame on an open connection; capped */
     bool has_responded;     /* the peer at the current address has responded in the TLS handshake */
     uint32_t reported;      /* bit set of the status codes reported since the node was last accepted */
@@ -86,6 +87,9 @@ void dialler_connect(struct dialler *dialler, uint32_t node);
 /** Returns true during the backoff after a lost connection, which grows from 50 ms to 2 s with repeated failures.
  *  Callers with no urgent need should not send then. */
 bool dialler_is_backing_off(const struct dialler *dialler, uint32_t node, uint64_t now_ns);
+
+/** Returns true if a reload has changed one of the node's addresses since its connection or attempt was started. */
+bool dialler_has_moved(const struct dialler *dialler, uint32_t node);
 
 static inline enum dial_state dialler_state(const struct dialler *dialler, uint32_t node)
 {

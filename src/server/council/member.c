@@ -17,6 +17,7 @@
 #include "copies.pb-c.h"
 #include "net/daemon/deadline.h"
 #include "net/wire/wire.h"
+#include "server/council/admission.h"
 #include "server/council/files.h"
 #include "server/council/internal.h"
 #include "server/monitor/process_status.h"
@@ -55,6 +56,7 @@ struct council_member {
     ev_timer tick;
     ev_prepare prepare;
     struct council_poll poll;
+    struct council_admission admission;
     struct council_service service;
     struct council_voter *voter; /* owned; NULL if this process is not a voter */
     uint32_t leaderless_ticks;   /* Ticks without a leader. */
@@ -404,6 +406,29 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     update_status(member);
 }
 
+/** Returns true if the connection's first request may proceed. Otherwise sends an error and closes the connection. */
+static bool admit_conn(struct council_member *member, struct channel *channel,
+                       const Mcomp__Copies__V1__Request *request)
+{
+    const Mcomp__Copies__V1__Sender *sender =
+        request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN  ? request->join->sender
+        : request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK ? request->ask->sender
+                                                                 : NULL;
+    struct err err;
+    if (council_admission_check(&member->admission, channel_peer(channel), sender, &err) == MCOMP_OK)
+        return true;
+    Mcomp__Copies__V1__Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    response.id = request->id;
+    response.status = wire_status_put(err.code);
+    response.message = err.text;
+    struct outgoing *out = outgoing_message(&response.base);
+    if (out)
+        (void)channel_send(channel, out->part, 1);
+    free(out);
+    channel_close(channel);
+    return false;
+}
+
 /** Dispatches a connection that started with `request` or `join`. */
 static void dispatch_conn(struct council_member *member, struct pending_conn *pending)
 {
@@ -411,6 +436,10 @@ static void dispatch_conn(struct council_member *member, struct pending_conn *pe
     uint64_t body;
     (void)wire_frame_peek(pending->bytes, pending->count, FRAME_OVERHEAD_BYTES, &header, &body);
     Mcomp__Copies__V1__Request *request = mcomp__copies__v1__request__unpack(NULL, body, pending->bytes + header);
+    if (request && !admit_conn(member, &pending->channel, request)) {
+        mcomp__copies__v1__request__free_unpacked(request, NULL);
+        return;
+    }
     if (request && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN) {
         uint8_t *join = malloc(mcomp__copies__v1__join__get_packed_size(request->join));
         if (join && member->voter && pending->count == header + body) /* a voter sends nothing more before our reply */
@@ -522,6 +551,7 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
         code = council_voter_open(&member->voter, config, node, changed_cb, member, err);
     if (code != MCOMP_OK)
         return code;
+    member->admission = (struct council_admission){.config = config, .node = node, .loop = member->loop};
     member->service = (struct council_service){
         .config = config, .loop = member->loop, .voter = member->voter, .leader = UINT32_MAX, .probe = member->probe};
     int rc = pthread_create(&member->thread, NULL, council_member_main, member);
@@ -561,6 +591,7 @@ void council_member_close(struct council_member *member)
     }
     council_voter_close(member->voter);
     council_service_close(&member->service);
+    council_admission_close(&member->admission);
     council_poll_close(&member->poll);
     port_probe_stop(member->probe);
     while (member->pending) {

@@ -34,6 +34,7 @@ static struct outgoing *build_poll(struct council_poll *poll, uint64_t id, bool 
     sender.second = poll->side == COUNCIL_SECOND;
     sender.nodes = config->nodes;
     sender.segment_size = config->segment_size;
+    sender.address = (char *)config_server_address(&config->node[poll->node], sender.second);
     ask.sender = is_first ? &sender : NULL;
     ask.seen = fields.seen_entry;
     ask.wish = fields.proposal;
@@ -156,6 +157,11 @@ static void handle_redirect(struct council_poll *poll, uint32_t voter, const Res
 {
     if (poll->leader == voter)
         poll->leader = UINT32_MAX;
+    if (dialler_has_moved(&poll->dialler, voter)) { /* its replacement may become the leader */
+        struct err err;
+        err_set(&err, MCOMP_UNAVAILABLE, "its address has changed");
+        dialler_refuse(&poll->dialler, voter, &err);
+    }
     if (poll->leader != UINT32_MAX)
         return;
     if (result->leader > 0)

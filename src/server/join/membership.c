@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/test_defects.h"
 #include "base/text.h"
+#include "config/addresses.h"
 #include "net/daemon/added_nodes.h"
 #include "net/daemon/rights.h"
 #include "server/join/count_file.h"
@@ -113,6 +114,7 @@ Mcomp__Copies__V1__Sender membership_sender(void)
     sender.nodes = state.self.config->nodes;
     sender.segment_size = state.self.config->segment_size;
     sender.second = state.self.second;
+    sender.address = (char *)config_server_address(&state.self.config->node[state.self.node], state.self.second);
     return sender;
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""The council's choice of each node's primary, tested with members that have no memory or clients. See
+"""The council's choice of each node's primary, tested mostly with members that have no memory or clients. See
 docs/internals/replication.md."""
 
 import collections.abc
@@ -22,6 +22,7 @@ from lib import case
 from lib.certificates import Authority
 from lib.grid import SANITIZER_MARKS, Port, program
 from lib.pairs import Cable
+from lib.replicated import PRIMARY, ReplicatedGrid
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import SCHEMA, Closed, Connection, request
 
@@ -467,6 +468,63 @@ class ForeignRequests(unittest.TestCase):
                     Connection(grid.ports[1, HOME].number, hello=False, tls=True) as connection,
                 ):
                     self.assertEqual(connection.call("ask", sender=SENDER)["status"], status, certificate)
+
+
+class ChangedAddresses(unittest.TestCase):
+    """Real servers. The processes of a replaced machine are Members, since servers would share its successor's memory."""
+
+    def start_old_machine(self, grid: ReplicatedGrid, ports: list[int]) -> list[Member]:
+        config = grid.path("old/mcomp.cfg")
+        members = [Member(config, 1, HOME, "whole", ports[0]), Member(config, 0, SECOND, "whole", ports[1])]
+        for member in members:
+            self.addCleanup(member.stop)
+        return members
+
+    def replace_running_machine(self, grid: ReplicatedGrid) -> None:
+        """Machine 1 is replaced, but returns both before its replacement starts and afterwards."""
+        ports = [grid.port(1), grid.second_ports[0].number]
+        grid.cut_power(1)
+        os.rename(grid.path("machine1"), grid.path("old"))
+        old = self.start_old_machine(grid, ports)
+        wait_until(lambda: all(member.row for member in old), what="the old machine to rejoin")
+
+        self.addCleanup(grid.ports[1].close)
+        self.addCleanup(grid.second_ports[0].close)
+        grid.ports[1], grid.second_ports[0] = Port(), Port()
+        grid.write_config()
+        for process in grid.processes_of(0) + grid.processes_of(2):
+            grid.kill_process(*process, signal.SIGHUP)
+        grid.start_processes(*grid.processes_of(1))
+        grid.wait_for_two_copies()
+        grid.cut_power(2)  # the takeover needs the new machine's vote
+        wait_until(lambda: grid.status(2, 1).get("copy_role") == PRIMARY, what="the takeover")
+
+        for member in old:
+            member.stop()
+        old = self.start_old_machine(grid, ports)
+        for member in old:
+            wait_until(lambda one=member: one.rows or "belongs at" in "".join(one.log) + one.reason_for_no_row())
+        grid.start_processes(*grid.processes_of(2))
+        self.assertEqual([member.rows for member in old], [[], []])
+        grid.wait_for_two_copies()
+        self.assertEqual([member.rows for member in old], [[], []])
+        for member in old:
+            member.stop()
+
+    def test_replaced_machine_cannot_evict_its_replacement(self) -> None:
+        for tls in False, True:
+            with self.subTest(tls=tls), ReplicatedGrid(own_disks=True, tls=tls) as grid:
+                self.replace_running_machine(grid)
+
+    def test_files_may_name_a_host_differently(self) -> None:
+        with ReplicatedGrid(own_disks=True) as grid:
+            grid.cut_power(1)
+            path = pathlib.Path(grid.disk(1, "mcomp.cfg"))
+            path.write_text(path.read_text(encoding="utf-8").replace("127.0.0.1:", "localhost:"), encoding="utf-8")
+            grid.start_processes(*grid.processes_of(1))
+            grid.wait_for_two_copies()
+            grid.cut_power(2)  # the takeover needs the vote of machine 1
+            wait_until(lambda: grid.status(2, 1).get("copy_role") == PRIMARY, what="the takeover")
 
 
 if __name__ == "__main__":

@@ -24,6 +24,7 @@ struct inbound {
     struct stream stream;
     uint32_t node;
     uint64_t id;
+    char address[CONFIG_HOST_BYTES + 8]; /* Sender.address of its Join. */
     uint64_t received_ns;
     bool refused; /* Rejected; stays open only to deliver the error. */
 };
@@ -89,8 +90,10 @@ static enum mcomp_status check_join(const struct transport *transport, const str
                        ", and this is the one of node %" PRIu32,
                        transport->voters - 1, transport->self);
     const struct transport_peer *peer = &transport->peer[sender->node];
-    /* reject the newcomer; if the old connection is dead, it times out shortly */
-    if (peer->inbound && peer->id != join->id)
+    /* A newcomer has passed council_admission_check(), so a voter at another address is no longer listed. At the same
+     * address, the newcomer is rejected; if the old connection is dead, it times out shortly. */
+    if (peer->inbound && peer->id != join->id &&
+        (!sender->address[0] || strcmp(sender->address, peer->inbound->address) == 0))
         return err_set(err, MCOMP_UNAVAILABLE,
                        "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);
     if (tls_context_get_default() && (!identity || identity->role != IDENTITY_NODE || identity->node != sender->node))
@@ -120,6 +123,12 @@ static void accept_inbound(struct inbound *inbound, const Mcomp__Copies__V1__Joi
     struct transport_peer *peer = &inbound->transport->peer[join->sender->node];
     inbound->node = join->sender->node;
     inbound->id = join->id;
+    snprintf(inbound->address, sizeof inbound->address, "%s", join->sender->address);
+    if (dialler_has_moved(&inbound->transport->dialler, inbound->node)) { /* the previous voter may still be running */
+        struct err err;
+        err_set(&err, MCOMP_UNAVAILABLE, "its address has changed");
+        dialler_drop(&inbound->transport->dialler, inbound->node, &err);
+    }
     if (peer->inbound)
         drop_inbound(peer->inbound);
     peer->inbound = inbound;
@@ -176,6 +185,7 @@ static struct outgoing *build_join(void *arg, uint32_t node UNUSED)
     sender.node = transport->self;
     sender.nodes = transport->config->nodes;
     sender.segment_size = transport->config->segment_size;
+    sender.address = (char *)transport->config->node[transport->self].address.text;
     join.sender = &sender;
     join.state = (ProtobufCBinaryData){1, &state};
     request.op_case = MCOMP__COPIES__V1__REQUEST__OP_JOIN;
