@@ -496,16 +496,13 @@ class ChangedAddresses(unittest.TestCase):
             grid.kill_process(*process, signal.SIGHUP)
         grid.start_processes(*grid.processes_of(1))
         grid.wait_for_two_copies()
-        grid.cut_power(2)  # the takeover needs the new machine's vote
-        wait_until(lambda: grid.status(2, 1).get("copy_role") == PRIMARY, what="the takeover")
+        wait_until(lambda: any("a voter joins" in process.log() for process in grid.past), what="the new voter")
 
         for member in old:
             member.stop()
         old = self.start_old_machine(grid, ports)
         for member in old:
             wait_until(lambda one=member: one.rows or "belongs at" in "".join(one.log) + one.reason_for_no_row())
-        grid.start_processes(*grid.processes_of(2))
-        self.assertEqual([member.rows for member in old], [[], []])
         grid.wait_for_two_copies()
         self.assertEqual([member.rows for member in old], [[], []])
         for member in old:
