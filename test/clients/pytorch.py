@@ -8,6 +8,7 @@ import importlib.util
 import io
 import os
 import pathlib
+import pickle
 import re
 import subprocess
 import sys
@@ -42,6 +43,7 @@ from lib.snapshots import status  # noqa: E402
 from lib.waiting import PATIENCE_S, wait_until  # noqa: E402
 
 Embedding = importlib.import_module("mcomp.torch").Embedding
+BATCHES = torch.tensor([[1, 4, 1], [4, 2, 7]])  # one for each process
 
 
 class Rows(torch.utils.data.Dataset):
@@ -53,6 +55,20 @@ class Rows(torch.utils.data.Dataset):
 
     def __getitem__(self, index):
         return {"row": self.array[index], "index": index}
+
+
+def train_in_parallel(rank, pickled, path):
+    torch.distributed.init_process_group("gloo", init_method=f"file://{path}", rank=rank, world_size=len(BATCHES))
+    model = pickle.loads(pickled)
+    parallel = torch.nn.parallel.DistributedDataParallel(model, gradient_as_bucket_view=True)
+    optimizer = torch.optim.SGD(model.parameters(), lr=0.5)
+    for _ in range(3):
+        optimizer.zero_grad()
+        (parallel(BATCHES[rank]).square().sum() / 10).backward()
+        optimizer.step()
+        model[0].step()
+        torch.distributed.barrier()
+    torch.distributed.destroy_process_group()
 
 
 class PyTorch(unittest.TestCase):
@@ -161,6 +177,10 @@ class PyTorch(unittest.TestCase):
             (model(ids).sum() + model[1].weight.square().sum()).backward()
             sum(0 * one.square().sum() for one in model.parameters()).backward()
 
+        def inspect(model, _):
+            model(ids).sum().backward()
+            torch.autograd.grad(model(ids + 1).sum(), list(model.parameters()))
+
         def compiled(model, _):
             torch.compile(model, backend="aot_eager")(ids).sum().backward()
 
@@ -169,7 +189,7 @@ class PyTorch(unittest.TestCase):
             backward(model)
 
         ours, theirs = self.create_models()
-        for habit in clip_norm, clip_value, discard, scale, penalize, compiled, freeze:
+        for habit in clip_norm, clip_value, discard, scale, penalize, inspect, compiled, freeze:
             for model in ours, theirs:
                 optimizer = torch.optim.SGD(model.parameters(), lr=0.5)
                 optimizer.zero_grad()
@@ -197,7 +217,29 @@ class PyTorch(unittest.TestCase):
         model(ids).sum().backward()
         optimizer.zero_grad()
         self.assertRaisesRegex(RuntimeError, "call step\\(\\) before it", model[0].step)
+        model(ids).sum().backward()
+        model[0].proxy.grad.add_(1e-6)
+        self.assertRaisesRegex(RuntimeError, "not added to", model[0].step)
+        (model[0].proxy.grad,) = torch.autograd.grad(model(ids).sum(), model[0].proxy)
+        self.assertRaisesRegex(RuntimeError, "use backward", model[0].step)
         np.testing.assert_array_equal(model[0].table[ids.numpy()], before)
+        scaler.scale(model(ids).sum()).backward()
+        model[0].step()
+        self.assertRaisesRegex(RuntimeError, "after the optimizer's", scaler.step, optimizer)
+
+    def test_optimizers_that_change_gradients(self):
+        model, ids = self.create_models()[0], torch.arange(2)
+        table = model[0].table
+        for options in {"momentum": 0.9, "nesterov": True, "foreach": True}, {"fused": True}:
+            optimizer, scaler = torch.optim.SGD(model.parameters(), lr=0.5, **options), torch.amp.GradScaler("cpu")
+            table[[0, 1]] = 0
+            for factor in 1, 1e36, 1:
+                scaler.scale(factor * model[0](ids).sum()).backward()
+                scaler.step(optimizer)
+                scaler.update()
+                model[0].step()
+                optimizer.zero_grad()
+            np.testing.assert_array_equal(table[[0, 1]], -1, str(options))
 
     def test_the_rows_have_the_type_of_the_model(self):
         model, ids = self.create_models()[0], torch.arange(2)
@@ -222,18 +264,14 @@ class PyTorch(unittest.TestCase):
 
     def test_distributed_data_parallel(self):
         ours, theirs = self.create_models()
+        ours[0].external_rows = True
         self.enterContext(mock.patch.dict(os.environ, GLOO_SOCKET_IFNAME="lo"))
-        torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
-        self.addCleanup(torch.distributed.destroy_process_group)
-        for model in ours, theirs:
-            parallel = torch.nn.parallel.DistributedDataParallel(model, gradient_as_bucket_view=True)
-            optimizer = torch.optim.SGD(model.parameters(), lr=0.5)
-            for _ in range(3):
-                optimizer.zero_grad()
-                parallel(torch.tensor([1, 4, 1])).square().sum().backward()
-                torch.nn.utils.clip_grad_norm_(model.parameters(), 0.7)
-                optimizer.step()
-                ours[0].step()
+        torch.multiprocessing.spawn(train_in_parallel, (pickle.dumps(ours), self.real.path("rendezvous")), 2)
+        optimizer = torch.optim.SGD(theirs.parameters(), lr=0.5)
+        for _ in range(3):
+            optimizer.zero_grad()
+            (theirs(BATCHES).square().sum() / 20).backward()
+            optimizer.step()
         torch.testing.assert_close(ours[0](torch.arange(9)), theirs[0].weight)
 
     def train(self, epochs):
