@@ -123,14 +123,15 @@ class Writes(unittest.TestCase):
             ("for i, x in enumerate(sorted(a, key=lambda x: x['f0'])): a[i] = x", [1, 2, 3, 4]),
             ("a[:] = sorted(a, key=lambda x: x['f0'])", [1, 2, 3, 4]),
             ("a[:2] = [a[2], a[3]]", [4, 2, 4, 2]),
-            # A view that is used again, or whose record was not overwritten, has the present values.
-            ("x = a[0]; a[0] = a[1]; x['f0']; a[2] = x", [1, 1, 1, 2]),
+            # A view whose record nothing else has overwritten has the present values.
             ("x = a[0]; x[...] = (7, 7); a[2] = x", [7, 1, 7, 2]),
             ("x = a[1]; a[::2] = (0, 0); a['f0'][1] = a['f1'][1] = 7; a[3] = x", [0, 7, 0, 7]),
         ):
             array = self.share(np.array([(3, 3), (1, 1), (4, 4), (2, 2)], "i4,i4"))
             exec(program, {"a": array})
             self.assertEqual(array.tolist(), [(n, n) for n in expected], program)
+        with self.assertRaisesRegex(ValueError, "since it was overwritten"):
+            exec("x = a[0]; a[0] = a[1]; x['f0']; a[2] = x", {"a": array})
 
     def test_a_record_is_not_taken_for_a_scalar(self) -> None:
         for dtype in "?,?", "U30,U30", "i4,f4":

@@ -2,7 +2,8 @@
 """Keeps a program from losing records when it reorders them, as in ``x = a[0]; a[:-1] = a[1:]; a[-1] = x``.
 
 A record is a view, so x would show the first record's successor by then. Before this process overwrites a record of
-which it has views, it saves the values. Assigning such a view stores those, until the view is used in another way.
+which it has views, it saves the values. Assigning such a view stores those. If the view has shown the new values
+meanwhile, it is unclear which are meant, and the assignment fails.
 """
 
 from __future__ import annotations
