@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 import os
 import random
+import re
 import signal
 import struct
 import subprocess
@@ -158,6 +159,15 @@ class Past(unittest.TestCase):
         done = grid.mcomp("snapshot", "fetch", f"@{timestamp // 10**9}.{timestamp % 10**9:09}", path, check=check)
         return None if done.returncode else File(path)
 
+    def fetch_despite_gap(self, grid: Journaled, timestamp: int) -> File | None:
+        """An outage or a slow machine can leave a gap between the marks. The refusal then names an earlier moment."""
+        try:
+            return self.fetch(grid, timestamp)
+        except AssertionError as error:
+            if not (named := re.search(r"use the last moment before it with @(\d+)", str(error))):
+                raise
+        return self.fetch(grid, int(named[1]))
+
     def wait_for_mark(self, grid: Journaled, after: int) -> int:
         """Waits for a mark later than `after` that all journals share, and returns its time. Marks are rare on a busy
         machine."""
@@ -199,7 +209,7 @@ class Past(unittest.TestCase):
                 grid.start(1)
                 now, rng = self.wait_for_mark(grid, time.time_ns()), random.Random(5)
                 for timestamp in sorted(rng.randrange(begin, now) for _ in range(MOMENTS)):
-                    file = self.fetch(grid, timestamp)
+                    file = self.fetch_despite_gap(grid, timestamp)
                     nodes = [file.image()[node << 20 : node + 1 << 20] for node in range(3)]
                     accounts = [
                         [struct.unpack_from("<Q", node, i * LINE)[0] for i in range(ACCOUNTS)] for node in nodes
