@@ -93,7 +93,8 @@ start_open_grid() {
     for host in 10.0.0.{1,2,3}; do install -m 644 open.cfg "$root-$host/etc/mcomp/mcomp.cfg"; done
     on 10.0.0.1 systemctl restart mcomp
     on 10.0.0.2 mcomp-setup >/dev/null
-    on 10.0.0.3 systemctl restart mcompd mcomp-snapd
+    # If both are restarted in one transaction, systemd sometimes cannot put the server into its cgroup (status 219).
+    on 10.0.0.3 sh -ec 'systemctl stop mcomp-snapd mcompd; systemctl start mcompd; systemctl start mcomp-snapd'
     on 10.0.0.3 systemctl enable --quiet --now mcompd-second@1 mcomp-snapd-second@1
     old_mcomp copies --wait 4min >/dev/null
 }
