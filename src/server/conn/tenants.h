@@ -88,7 +88,7 @@ bool tenants_are_full(const struct tenants *tenants, const struct tenant *tenant
 /** Records that a client was refused because no slot is free. */
 void tenants_record_refusal(struct tenants *tenants);
 
-/** Returns true if that has happened in the last 10 s. */
+/** Returns true if a client was refused for lack of a slot in the last 10 s. */
 bool tenants_have_refused(const struct tenants *tenants);
 
 /** Evicts a connection of the tenant that has the most. Returns false if no tenant has to yield to `newcomer`. */

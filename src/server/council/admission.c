@@ -17,7 +17,7 @@
 
 struct address_query {
     const char *listed;          /* borrowed; the address that was last queried, or NULL */
-    char answer[ADDRESS_BYTES];  /* The address that the process there reports, or empty. */
+    char answer[ADDRESS_BYTES];  /* The address that the process at `listed` reports, or empty. */
     char refused[ADDRESS_BYTES]; /* The sender's address in the last log line. */
 };
 

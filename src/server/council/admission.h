@@ -31,7 +31,7 @@ MUST_CHECK enum mcomp_status council_admission_check(struct council_admission *a
                                                      const struct identity *identity,
                                                      const Mcomp__Copies__V1__Sender *sender, struct err *err);
 
-/** Safe on a zeroed struct. */
+/** Ends all address queries, and frees their memory. Safe on a zeroed struct. */
 void council_admission_close(struct council_admission *admission);
 
 #endif
