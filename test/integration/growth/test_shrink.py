@@ -436,6 +436,18 @@ class Gaps(ShrinkTestCase):
         self.assertIn("dict/values has moved to close a gap", self.grid.servers[0].log())
         self.assertCountEqual(list(values), keys)
 
+    def test_memory_that_is_freed_just_after_a_refusal_is_used(self):
+        self.start()
+        client = self.client
+        client.create_region("dict/values", 9 * MIB, alignment=64 * KIB)
+        client.create_region("dict/next", MIB, alignment=64 * KIB)
+        client.create_region("wall", 5 * MIB + MIB // 2)
+        client.dict("next")["key"] = 1
+        values = client.dict("values")
+        count = len(fill(values))
+        client.drop_region("wall")
+        self.assertGreater(len(fill(values)), count + MIB // len(VALUE))
+
     def test_structures_make_way_for_a_region_that_spans_nodes(self):
         self.start(nodes=3)
         values, cache = self.client.dict("values", nodes="all"), self.client.cache("cache", nodes="all")

@@ -151,6 +151,13 @@ static enum mcomp_status close_gaps(struct shortage *shortage)
     return status;
 }
 
+/** Returns true if all remedies have failed for this part within a second, and no memory has been freed since. */
+static bool has_just_failed(const struct shortage *shortage, const struct shortage_history *history)
+{
+    return history->refused_offset == shortage->demand->offset && clock_mono_ns() < history->refused_ns + SECOND_NS &&
+           count_free_bytes(shortage->context) <= history->refused_free_bytes;
+}
+
 enum mcomp_status shortage_meet_demand(struct migration_context *context, struct shrinker *shrinker,
                                        struct shortage_history *history, const struct space_demand *demand)
 {
@@ -174,8 +181,7 @@ enum mcomp_status shortage_meet_demand(struct migration_context *context, struct
     if (status == MCOMP_RESOURCE_EXHAUSTED && !shortage.lack.user[0]) /* also if the quota now allows more */
         status = shrink_structures(&shortage, false);
     /* One user's quota or range is no reason to squeeze or move the structures of others. */
-    if (status != MCOMP_RESOURCE_EXHAUSTED || shortage.lack.is_restricted ||
-        (history->refused_offset == demand->offset && clock_mono_ns() < history->refused_ns + SECOND_NS))
+    if (status != MCOMP_RESOURCE_EXHAUSTED || shortage.lack.is_restricted || has_just_failed(&shortage, history))
         return status;
     status = close_gaps(&shortage);
     if (status == MCOMP_RESOURCE_EXHAUSTED)
@@ -185,6 +191,7 @@ enum mcomp_status shortage_meet_demand(struct migration_context *context, struct
     if (status == MCOMP_RESOURCE_EXHAUSTED) {
         history->refused_ns = clock_mono_ns();
         history->refused_offset = demand->offset;
+        history->refused_free_bytes = count_free_bytes(context);
     }
     return status;
 }

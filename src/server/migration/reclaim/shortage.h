@@ -8,9 +8,10 @@
 
 /** Limits how often the other nodes are asked. Start with all zeros. */
 struct shortage_history {
-    uint64_t early_reclaim_ns; /* no memory is reclaimed ahead of need before this time */
-    uint64_t refused_ns;       /* when all remedies last failed */
-    uint64_t refused_offset;   /* the part for which they did */
+    uint64_t early_reclaim_ns;   /* no memory is reclaimed ahead of need before this time */
+    uint64_t refused_ns;         /* when all remedies last failed */
+    uint64_t refused_offset;     /* the part for which they did */
+    uint64_t refused_free_bytes; /* the grid's free memory at that time */
 };
 
 /** Like policy_meet_demand(), but loads the directory itself, and plans again after each remedy. The thread must be
