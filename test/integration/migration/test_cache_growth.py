@@ -166,7 +166,7 @@ class CacheGrowth(unittest.TestCase):
         self.assertEqual(len(self.cache), before)
         self.put(MIB // 4, SHORT)
         wait_until(self.is_even, what="the cache to become even")
-        self.assertGreater(len(self.cache), 0.75 * before)
+        self.assertGreater(len(self.cache), 0.85 * before)  # 76 % remain if the passes start to evict too early.
         self.assert_full_capacity(12)
 
     def test_slots_that_fill_a_block_do_not_make_it_full(self):
