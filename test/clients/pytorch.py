@@ -208,6 +208,7 @@ class PyTorch(unittest.TestCase):
         scaler.update()
         model[0].step()
         self.assertEqual(scaler.get_scale(), 32768)
+        del scaler
         model(ids).sum().backward()
         model[1].weight.grad.fill_(torch.inf)  # only another parameter overflows
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1)
@@ -223,9 +224,29 @@ class PyTorch(unittest.TestCase):
         (model[0].proxy.grad,) = torch.autograd.grad(model(ids).sum(), model[0].proxy)
         self.assertRaisesRegex(RuntimeError, "use backward", model[0].step)
         np.testing.assert_array_equal(model[0].table[ids.numpy()], before)
+        scaler = torch.amp.GradScaler("cpu")  # too late for the search at the first step
         scaler.scale(model(ids).sum()).backward()
         model[0].step()
         self.assertRaisesRegex(RuntimeError, "after the optimizer's", scaler.step, optimizer)
+
+    def test_scaled_gradients_are_not_applied(self):
+        class Subclass(torch.amp.GradScaler):
+            pass
+
+        model, ids = self.create_models()[0], torch.arange(9)
+        before = model[0].table[ids.numpy()]
+        for kind in torch.amp.GradScaler, Subclass:
+            scaler = kind("cpu")
+            scaler.scale(model(ids).sum()).backward()
+            self.assertRaisesRegex(RuntimeError, "has not unscaled", model[0].step)  # too early
+            scaler.scale(model(ids).sum()).backward()
+            scaler.step(torch.optim.SGD(model[1].parameters(), lr=0.5))  # without the proxy
+            self.assertRaisesRegex(RuntimeError, "has not unscaled", model[0].step)
+        np.testing.assert_array_equal(model[0].table[ids.numpy()], before)
+        scaler = torch.amp.GradScaler("cpu", enabled=False)
+        scaler.scale(model[0](ids).sum()).backward()
+        model[0].step()
+        np.testing.assert_array_equal(model[0].table[ids.numpy()], before - 0.5)
 
     def test_optimizers_that_change_gradients(self):
         model, ids = self.create_models()[0], torch.arange(2)

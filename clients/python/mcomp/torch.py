@@ -9,6 +9,7 @@ users.step()
 
 from __future__ import annotations
 
+import gc
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -53,6 +54,24 @@ def _merge(gradients: list[_Gradient | None]) -> _Gradient | None:
     return _Gradient(ids, sums, True)
 
 
+def _has_enabled_scaler() -> bool:
+    """Searches the heap for an enabled GradScaler, since nothing else shows that a gradient is scaled."""
+    kinds = [torch.amp.GradScaler]
+    for kind in kinds:
+        kinds += kind.__subclasses__()
+    return any(type(one) in kinds and one.is_enabled() for one in gc.get_referrers(*kinds))
+
+
+def _refuse_scaler() -> None:
+    if _has_enabled_scaler():
+        gc.collect()  # slow, so only if the scaler may be garbage
+        if _has_enabled_scaler():
+            raise RuntimeError(
+                "the program has a GradScaler, which has not unscaled the table's gradients: give the Embedding's "
+                "parameters to your optimizer, and call step() after the optimizer's"
+            )
+
+
 class _Lookup(torch.autograd.Function):  # type: ignore[misc]
     """Makes rows depend on the proxy, and appends their gradient to a list."""
 
@@ -88,6 +107,7 @@ class Embedding(torch.nn.Module):  # type: ignore[misc]
         self._pending: _Gradient | None = None  # what the proxy's gradient stands for
         self._settled: _Gradient | None = None  # what it stood for when the optimizer stepped
         self._hooked_id = 0  # of the proxy that has the hooks, which copies and conversions may lack
+        self._may_be_scaled = True  # until a search has found no GradScaler
 
     @torch.compiler.disable  # type: ignore[untyped-decorator]
     def forward(self, ids: Any) -> torch.Tensor:
@@ -167,6 +187,9 @@ class Embedding(torch.nn.Module):  # type: ignore[misc]
         passed, self._passed = self._passed, []
         if passed and not (pending or settled) and self.proxy.grad is not None:
             raise RuntimeError("the result of autograd.grad() lacks the table's gradients: use backward()")
+        if pending and not is_scaled and self._may_be_scaled:
+            _refuse_scaler()
+            self._may_be_scaled = False
         if pending and is_scaled and not pending.values.isfinite().all():
             pending = None
         if pending:
@@ -198,7 +221,7 @@ class Embedding(torch.nn.Module):  # type: ignore[misc]
     def __getstate__(self) -> dict[str, Any]:
         self._check_external()
         fresh: dict[str, Any] = {"_arrived": [], "_passed": [], "_pending": None, "_settled": None, "_hooked_id": 0}
-        return {**super().__getstate__(), **fresh}
+        return {**super().__getstate__(), **fresh, "_may_be_scaled": True}
 
     def extra_repr(self) -> str:
         """Describe the module for ``print()``."""
