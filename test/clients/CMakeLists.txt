@@ -87,6 +87,8 @@ mcomp_client_test(go-no-race-long go ${go_test} -vet=off -short .)
 set_property(TEST clients-go-no-race-long APPEND PROPERTY LABELS long)
 mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
 
+mcomp_client_test(pytorch-short python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py -k tables_match -k scaled_gradients)
+
 # These build or analyze a whole client again. The one for Go also vets all packages.
 mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath|OwnMessages)$" ./...)
 mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install)
@@ -96,6 +98,7 @@ mcomp_client_test(pytorch python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pyt
 mcomp_client_test(python-free-threaded python ${CMAKE_CURRENT_SOURCE_DIR}/free_threaded)
 set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages clients-pytorch
   clients-python-free-threaded APPEND PROPERTY LABELS long)
+set_tests_properties(clients-pytorch clients-pytorch-short PROPERTIES RESOURCE_LOCK clients-pytorch) # they install into the same cache
 
 # Stock gRPC clients.
 foreach(language Python Go Java Rust Grpcurl)
