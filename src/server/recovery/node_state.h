@@ -30,7 +30,7 @@ struct persistent_state {
     bool is_damaged;               /* the file on disk is still the damaged one found at startup */
     bool was_reset;                /* there is no file because the operator reset the node */
     bool has_reset_marker;         /* the same for any shape of the grid; cleared once the process has new data */
-    bool file_is_lost;             /* there is no file, but snapshots show that the node had data */
+    _Atomic bool file_is_lost;     /* there is no file, but snapshots show that the node had data; needs no lock */
     /* readable without the lock; the node started empty although snapshots have data for it */
     _Atomic bool hides_old_data;
     _Atomic uint64_t loss, loss_ns; /* copies of the file's fields, readable while the disk hangs */
