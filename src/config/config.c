@@ -184,9 +184,12 @@ bool config_stat(const char *path, struct stat *info)
 static enum mcomp_status await_writer(const char *path, int fd, struct err *err)
 {
     struct statfs system;
-    int ready = 1;
-    if (fstatfs(fd, &system) == 0 && system.f_type != PIPEFS_MAGIC)
-        ready = (int)TEMP_FAILURE_RETRY(poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, FIFO_TIMEOUT_MS));
+    int ready;
+    if (fstatfs(fd, &system) != 0 || system.f_type == PIPEFS_MAGIC)
+        return MCOMP_OK;
+    do
+        ready = poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, FIFO_TIMEOUT_MS);
+    while (ready < 0 && errno == EINTR);
     if (ready > 0)
         return MCOMP_OK;
     close(fd);

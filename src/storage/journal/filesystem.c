@@ -16,6 +16,12 @@
 
 #include "storage/journal/internal.h"
 
+#ifndef STATX_BTIME /* musl before 1.2.5 */
+#include <linux/stat.h>
+#include <sys/syscall.h>
+#define statx(...) syscall(SYS_statx, __VA_ARGS__)
+#endif
+
 #define ZFS_MAGIC 0x2fc12fc1u /* ZFS is not part of Linux, so its headers lack this */
 
 /** Returns the magic number of the file system, or 0 if it is unknown. */
