@@ -119,17 +119,9 @@ static bool is(const struct field *field, uint32_t number, unsigned type)
 /** Is this field one of Response.result? Others are from a later version, and passed over. */
 static bool is_result(const struct field *field)
 {
-    switch (field->number) {
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_FREEZE:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_CUT:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_PULL:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_TAKE_SNAPSHOT:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_ROUND_STATUS:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_COPY:
-    case MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_MARK: return field->type == TYPE_BYTES;
-    default: return false;
-    }
+    const ProtobufCFieldDescriptor *known =
+        protobuf_c_message_descriptor_get_field(&mcomp__snapshot__v1__response__descriptor, field->number);
+    return known && known->flags & PROTOBUF_C_FIELD_FLAG_ONEOF && field->type == TYPE_BYTES;
 }
 
 bool exchange_response_decode(struct exchange_response *response, const uint8_t *body, size_t bytes)
