@@ -14,8 +14,7 @@
 
 #define LOSSLESS_PASSES_MAX 12u
 #define PASSES_MAX 16u /* Writers may keep a block too full for its share. */
-/* A pass has stalled if the misplaced slots fell by less than this fraction. In a full cache, they fall by about 1/8.
- */
+/* A pass has stalled if the misplaced slots fell by less than this fraction. In a full cache, a pass places 1/8. */
 #define PROGRESS_DIVISOR 32u
 #define STALLED_PASSES_MAX 2u
 #define EVICTIONS_MAX 4u /* Attempts to make space for one move. Writers may take that space first. */
