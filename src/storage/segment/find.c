@@ -8,6 +8,23 @@
 
 #include "storage/segment/internal.h"
 
+/** Returns true if a follower has opened the memory, and has left the redo record of a killed server valid. */
+static bool has_stale_redo(int fd, const struct layout_header *header)
+{
+    if (atomic_load(&header->stamp_attach) != 0 || atomic_load(&header->tail_current) > 1 ||
+        !(atomic_load(&header->needs) & LAYOUT_NEEDS_COPY))
+        return false;
+    const struct layout_section *section = layout_redo_section(header);
+    uint32_t valid;
+    for (uint64_t at = 0; section->element_bytes > 0 && at < section->bytes; at += section->element_bytes) {
+        if (pread(fd, &valid, sizeof valid, (off_t)(section->offset + at)) != sizeof valid)
+            break;
+        if (valid != REDO_INVALID && valid != REDO_VALID_FOLLOWED)
+            return true;
+    }
+    return false;
+}
+
 static enum mcomp_status inspect_header(int fd, const char *name, struct segment_found *found, struct err *err)
 {
     struct layout_header header = {0};
@@ -32,6 +49,7 @@ static enum mcomp_status inspect_header(int fd, const char *name, struct segment
     found->lost =
         found->exists && atomic_load(&header.restoring) != SEGMENT_RESTORE_NONE && atomic_load(&header.lost_s) != 0;
     found->resyncing = found->exists && atomic_load(&header.copy.filling);
+    found->has_stale_redo = found->exists && has_stale_redo(fd, &header);
     found->whole = found->exists && atomic_load(&header.restoring) == SEGMENT_RESTORE_NONE && !found->resyncing &&
                    !found->replaying;
     return MCOMP_OK;

@@ -191,7 +191,8 @@ static enum mcomp_status refuse(struct err *err, enum mcomp_status code, const s
     va_end(args);
     if (options->captures)
         return err_set(err, code, "segment %s %s: restart this snapshot process with the mcomp.cfg and the version of the node's server", object_name, what);
-    return err_set(err, code, "segment %s %s; " REMEDY_FORMAT, object_name, what, options->node, LAYOUT_RESET_SECOND(options->second));
+    return err_set(err, code, "segment %s %s; %s" REMEDY_FORMAT, object_name, what, LAYOUT_RESET_CONDITION(options->copies && code == MCOMP_DATA_LOSS),
+                   options->node, LAYOUT_RESET_SECOND(options->second));
 }
 
 /* Refuses a segment of a later release. Its data is intact, so the remedy is never a reset. */

@@ -70,9 +70,9 @@ enum mcomp_status redo_check_all(const struct layout_header *header, uint8_t *ba
         if (valid == REDO_VALID_UPDATE ? !in_place_is_sane(redo, record_bytes, header->fixed.size)
                                        : valid > REDO_VALID_LANE || (valid && !redo_is_sane(redo, record_bytes, header->fixed.size)))
             return err_set(err, MCOMP_DATA_LOSS,
-                           "the redo record of writer %" PRIu64 " of the last process is damaged; run "
+                           "the redo record of writer %" PRIu64 " of the last process is damaged; %srun "
                            "\"mcompd --reset --config FILE --node %" PRIu32 "%s\", which deletes the segment's bytes",
-                           i, header->fixed.node, LAYOUT_RESET_SECOND(second));
+                           i, LAYOUT_RESET_CONDITION(atomic_load(&header->needs) & LAYOUT_NEEDS_COPY), header->fixed.node, LAYOUT_RESET_SECOND(second));
     }
     return MCOMP_OK;
 }

@@ -129,6 +129,7 @@ struct segment_found {
     bool is_fresh_replay; /* it was rebuilt from the journal, and no block was appended since */
     bool lost;   /* it was made in place of lost memory, and not served since */
     bool resyncing; /* a resync into it was interrupted */
+    bool has_stale_redo; /* it is a follower's memory, with a redo record that a takeover by 0.9 would apply to newer data */
     bool whole;  /* its bytes are not lost, nor in part those of a snapshot or of another copy */
     uint64_t generation; /* of two whole copies, the one with the higher number is the newer: see segment_bump_generation() */
     uint32_t max_round; /* the highest round that ever froze it */

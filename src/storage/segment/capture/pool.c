@@ -318,6 +318,12 @@ enum mcomp_status pool_open(struct preserve *preserve, const struct segment_opti
     return MCOMP_OK;
 }
 
+void preserve_pool_release(struct preserve *preserve)
+{
+    while (give_slots_back(preserve, 0))
+        continue;
+}
+
 void preserve_pool_close(struct preserve *preserve)
 {
     bool kept = preserve->left_over > 0; /* nobody will look at it any more */

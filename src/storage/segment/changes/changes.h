@@ -144,7 +144,8 @@ uint64_t changes_record_max(uint64_t redo_bytes);
 uint64_t segment_applied_position(const struct segment *segment, uint64_t *primary_epoch);
 
 /** Makes this copy accept the records of a nonzero primary epoch from position `first`, replacing any earlier epoch.
- *  The copy then needs a resync. Empties the overflow area, whose live records the resync sends again. */
+ *  The copy then needs a resync. Discards its redo records, its sessions and the overflow area; the resync sends all
+ *  sessions again. */
 void segment_follow(struct segment *segment, uint64_t primary_epoch, uint64_t first);
 
 /** Makes this copy accept the records of a nonzero primary epoch from position 0. The segment must be identical to the

@@ -9,6 +9,7 @@
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/copy.h"
 #include "storage/segment/redo.h"
+#include "storage/segment/unfinished.h"
 
 /* ---- validation ---- */
 
@@ -161,6 +162,9 @@ void segment_follow(struct segment *segment, uint64_t primary_epoch, uint64_t fi
 {
     struct overflow_area *overflow = &segment->sessions.overflow;
     start_following(segment, primary_epoch, first, true);
+    unfinished_discard(segment);
+    for (uint32_t i = 0; i < segment->sessions.count; i++)
+        atomic_store(&segment->sessions.table[i].generation, 0);
     overflow_mirror_free(overflow, 0, (uint64_t)overflow->pages * PAGE_BYTES);
 }
 
