@@ -79,4 +79,18 @@ if(NOT MCOMP_SANITIZE)
   target_compile_definitions(test_segment_broken_stale_window PRIVATE SEGMENT_BROKEN_STALE_WINDOW=1)
   long_tests(unit-segment_broken_stale_window)
 endif()
+if(NOT MCOMP_SANITIZE)
+  # The switches of base/test_defects.h also let this test act as a follower of 0.9.
+  mcomp_unit_test(segment_role_steps changes/test_role_steps.c changes/change_kinds.c ${PROJECT_SOURCE_DIR}/test/faults/defects/defect.c
+    ${PROJECT_SOURCE_DIR}/src/storage/segment/unfinished.c ${PROJECT_SOURCE_DIR}/src/storage/segment/changes/journaled.c
+    LINK segment_fixture mcomp_segment)
+  target_compile_definitions(test_segment_role_steps PRIVATE MCOMP_TEST_DEFECTS)
+  function(role_test_finds defect test pattern)
+    mcomp_add_test(finds-${defect} test_segment_role_steps ${test})
+    set_tests_properties(finds-${defect} PROPERTIES LABELS faults/defects PASS_REGULAR_EXPRESSION "${pattern}" ENVIRONMENT MCOMP_TEST_DEFECT=${defect})
+  endfunction()
+  role_test_finds(REDO_OUTLIVES_RESYNC takeover_after_resync_has_the_partners_data "the memory differs from the model")
+  role_test_finds(UNFINISHED_NOT_JOURNALED takeover_after_resync_has_the_partners_data "byte [0-9]+ of section")
+  role_test_finds(FOLLOWER_DROPS_REDO takeover_without_resync_has_all_or_nothing "the memory differs from the model")
+endif()
 mcomp_long_under(address unit segment_semaphore segment_concurrency)

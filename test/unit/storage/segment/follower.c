@@ -205,7 +205,7 @@ void follower_assert_equal(struct follower *follower)
                             (const uint8_t *)copied + change_fields[i].offset, change_fields[i].bytes);
     assert_int_equal(original->cap_word >> 1, copied->cap_word >> 1);
     assert_int_equal(copied->cap_word & 1, 0);
-    assert_int_equal(copied->copy.bytes_id, original->fixed.id);
+    assert_int_equal(copied->copy.bytes_id, original->copy.bytes_id ? original->copy.bytes_id : original->fixed.id);
     if (follower->was_corrupted)
         return;
     assert_overflow(&segment->sessions.overflow, &copy->sessions.overflow);

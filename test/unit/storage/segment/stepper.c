@@ -39,6 +39,7 @@ static cpu_set_t all_processors;
 static struct state {
     uint8_t *bytes[OBJECTS]; /* owned; NULL: there was no such object */
     size_t length[OBJECTS];
+    off_t object_bytes[OBJECTS]; /* includes a final hole, which is not saved */
 } states[STATES_MAX];
 static size_t state_count;
 static char paths[OBJECTS][160];
@@ -183,9 +184,13 @@ static bool keep_state(void *arg)
         if (fd < 0)
             continue;
         MC_ASSERT(fstat(fd, &st) == 0);
-        state->length[i] = (size_t)st.st_size;
+        off_t end = 0;
+        for (off_t data; (data = lseek(fd, end, SEEK_DATA)) >= 0;)
+            end = lseek(fd, data, SEEK_HOLE);
+        state->object_bytes[i] = st.st_size;
+        state->length[i] = (size_t)end;
         state->bytes[i] = malloc(state->length[i] + 1);
-        MC_ASSERT(state->bytes[i] && read(fd, state->bytes[i], state->length[i]) == st.st_size);
+        MC_ASSERT(state->bytes[i] && pread(fd, state->bytes[i], state->length[i], 0) == end);
         close(fd);
     }
     return true;
@@ -214,6 +219,7 @@ void stepper_put_back(size_t number)
         int fd = open(paths[i], O_RDWR | O_CREAT | O_CLOEXEC, 0600); /* the same object as before, which others know by its number */
         assert_true(fd >= 0);
         assert_int_equal(ftruncate(fd, (off_t)state->length[i]), 0);
+        assert_int_equal(ftruncate(fd, state->object_bytes[i]), 0);
         assert_int_equal(pwrite(fd, state->bytes[i], state->length[i], 0), state->length[i]);
         close(fd);
     }

@@ -5,10 +5,12 @@
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "follower.h"
 #include "storage/segment/internal.h"
 #include "storage/segment/changes/apply_data.h"
+#include "storage/segment/changes/relay.h"
 #include "txn.h"
 
 #define TAPE_BYTES (256u << 20)
@@ -45,6 +47,12 @@ int tape_teardown(void **state)
 {
     struct tape *tape = *state;
     struct fixture *fixture = tape->fixture;
+    static const char *const ends[] = {"", OBJECT_PRESERVED, OBJECT_RECORDS, OBJECT_LOCK};
+    char name[OBJECT_NAME_BYTES];
+    for (size_t i = 0; i < sizeof ends / sizeof *ends; i++) { /* A failed comparison leaves the replayed segment. */
+        object_name(name, fixture->grid, fixture->options.node | SEGMENT_SECOND, ends[i]);
+        shm_unlink(name);
+    }
     free(tape->records);
     free(tape);
     return fixture_teardown((void **)&fixture);
@@ -126,6 +134,7 @@ uint32_t tape_open(struct tape *tape)
     open_changes(tape);
     assert_int_equal(segment_journal_get(tape->fixture->segment).id, TAPE_ID);
     uint32_t lacking = segment_journal_resume(tape->fixture->segment, tape->synced);
+    segment_relay_enable(tape->fixture->segment, tape->fixture->options.follow);
     start_recording(tape);
     return lacking;
 }

@@ -45,8 +45,8 @@ static inline void tape_compact(struct tape *tape)
     tape_discard_before(tape, tape_write_base(tape));
 }
 
-/** Opens the segment as the next server would after a close or a kill, dropping unsynced records. Returns the number of
- *  stripes missing from the journal. */
+/** Opens the segment as the next server would after a close or a kill, dropping unsynced records. A follower's
+ *  journal gets the records that it applies. Returns the number of stripes missing from the journal. */
 uint32_t tape_open(struct tape *tape);
 /** Records everything that is missing from the journal. */
 void tape_fill_gap(struct tape *tape);
