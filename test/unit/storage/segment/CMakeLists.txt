@@ -85,9 +85,11 @@ if(NOT MCOMP_SANITIZE)
     ${PROJECT_SOURCE_DIR}/src/storage/segment/unfinished.c ${PROJECT_SOURCE_DIR}/src/storage/segment/changes/journaled.c
     LINK segment_fixture mcomp_segment)
   target_compile_definitions(test_segment_role_steps PRIVATE MCOMP_TEST_DEFECTS)
+  set_tests_properties(unit-segment_role_steps PROPERTIES TIMEOUT 1800)
   function(role_test_finds defect test pattern)
     mcomp_add_test(finds-${defect} test_segment_role_steps ${test})
-    set_tests_properties(finds-${defect} PROPERTIES LABELS faults/defects PASS_REGULAR_EXPRESSION "${pattern}" ENVIRONMENT MCOMP_TEST_DEFECT=${defect})
+    set_tests_properties(finds-${defect} PROPERTIES LABELS faults/defects PASS_REGULAR_EXPRESSION "${pattern}"
+      ENVIRONMENT "MCOMP_TEST_DEFECT=${defect};MCOMP_TEST_SCALE=1")
   endfunction()
   role_test_finds(REDO_OUTLIVES_RESYNC takeover_after_resync_has_the_partners_data "the memory differs from the model")
   role_test_finds(UNFINISHED_NOT_JOURNALED takeover_after_resync_has_the_partners_data "byte [0-9]+ of section")

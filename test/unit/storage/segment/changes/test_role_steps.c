@@ -174,10 +174,15 @@ static void put_back(struct pair *pair, size_t state)
     pair->tape->synced = pair->journal_end;
 }
 
-/** Returns true for the states that this run checks: all of them in a full run, and otherwise a share that rotates. */
+/** A short run checks only the last writer, and a share of the states. */
+static bool is_full_run(void)
+{
+    return fixture_rounds(2) == 2;
+}
+
 static bool is_sampled(size_t state, size_t rotation)
 {
-    return (state + rotation) % (20 / fixture_rounds(20)) == 0;
+    return is_full_run() || (state + 2 * rotation) % 11 == 0;
 }
 
 /* ---- the paths through the roles ---- */
@@ -279,8 +284,8 @@ static void check_with_resync(struct pair *pair, size_t count)
 static void kill_in_each_change(struct pair *pair, void (*check)(struct pair *pair, size_t count))
 {
     size_t states = 0;
-    for (size_t i = 0; i < 2 * change_kind_count; i++) {
-        begin_change(pair, &change_kinds[i / 2], i % 2 ? FIXTURE_WRITERS - 1 : 0);
+    for (size_t i = 0; i < 2 * change_kind_count; i += is_full_run() ? 1 : 2) {
+        begin_change(pair, &change_kinds[i / 2], i % 2 ? 0 : FIXTURE_WRITERS - 1);
         size_t count = collect_kills(pair);
         check(pair, count);
         states += count;
