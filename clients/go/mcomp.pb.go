@@ -435,6 +435,55 @@ func (pbRecover_Choice) EnumDescriptor() ([]byte, []int) {
 	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{47, 0}
 }
 
+type pbCompareCopies_Keep int32
+
+const (
+	pbCompareCopies_KEEP_UNSPECIFIED pbCompareCopies_Keep = 0 // change nothing
+	pbCompareCopies_KEEP_HOME        pbCompareCopies_Keep = 1
+	pbCompareCopies_KEEP_SECOND      pbCompareCopies_Keep = 2
+)
+
+// Enum value maps for pbCompareCopies_Keep.
+var (
+	pbCompareCopies_Keep_name = map[int32]string{
+		0: "KEEP_UNSPECIFIED",
+		1: "KEEP_HOME",
+		2: "KEEP_SECOND",
+	}
+	pbCompareCopies_Keep_value = map[string]int32{
+		"KEEP_UNSPECIFIED": 0,
+		"KEEP_HOME":        1,
+		"KEEP_SECOND":      2,
+	}
+)
+
+func (x pbCompareCopies_Keep) Enum() *pbCompareCopies_Keep {
+	p := new(pbCompareCopies_Keep)
+	*p = x
+	return p
+}
+
+func (x pbCompareCopies_Keep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (pbCompareCopies_Keep) Descriptor() protoreflect.EnumDescriptor {
+	return file_mcomp_mcomp_proto_enumTypes[6].Descriptor()
+}
+
+func (pbCompareCopies_Keep) Type() protoreflect.EnumType {
+	return &file_mcomp_mcomp_proto_enumTypes[6]
+}
+
+func (x pbCompareCopies_Keep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use pbCompareCopies_Keep.Descriptor instead.
+func (pbCompareCopies_Keep) EnumDescriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{52, 0}
+}
+
 type pbRestoreEnd_Phase int32
 
 const (
@@ -468,11 +517,11 @@ func (x pbRestoreEnd_Phase) String() string {
 }
 
 func (pbRestoreEnd_Phase) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[6].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[7].Descriptor()
 }
 
 func (pbRestoreEnd_Phase) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[6]
+	return &file_mcomp_mcomp_proto_enumTypes[7]
 }
 
 func (x pbRestoreEnd_Phase) Number() protoreflect.EnumNumber {
@@ -481,7 +530,7 @@ func (x pbRestoreEnd_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbRestoreEnd_Phase.Descriptor instead.
 func (pbRestoreEnd_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{56, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{58, 0}
 }
 
 type pbTransactionResult_Outcome int32
@@ -529,11 +578,11 @@ func (x pbTransactionResult_Outcome) String() string {
 }
 
 func (pbTransactionResult_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[7].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[8].Descriptor()
 }
 
 func (pbTransactionResult_Outcome) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[7]
+	return &file_mcomp_mcomp_proto_enumTypes[8]
 }
 
 func (x pbTransactionResult_Outcome) Number() protoreflect.EnumNumber {
@@ -542,7 +591,7 @@ func (x pbTransactionResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTransactionResult_Outcome.Descriptor instead.
 func (pbTransactionResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{70, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72, 0}
 }
 
 type pbTransactionResult_Reason int32
@@ -590,11 +639,11 @@ func (x pbTransactionResult_Reason) String() string {
 }
 
 func (pbTransactionResult_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[8].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[9].Descriptor()
 }
 
 func (pbTransactionResult_Reason) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[8]
+	return &file_mcomp_mcomp_proto_enumTypes[9]
 }
 
 func (x pbTransactionResult_Reason) Number() protoreflect.EnumNumber {
@@ -603,7 +652,7 @@ func (x pbTransactionResult_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTransactionResult_Reason.Descriptor instead.
 func (pbTransactionResult_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{70, 1}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72, 1}
 }
 
 type pbRowUpdate_Operation int32
@@ -678,11 +727,11 @@ func (x pbRowUpdate_Operation) String() string {
 }
 
 func (pbRowUpdate_Operation) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[9].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[10].Descriptor()
 }
 
 func (pbRowUpdate_Operation) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[9]
+	return &file_mcomp_mcomp_proto_enumTypes[10]
 }
 
 func (x pbRowUpdate_Operation) Number() protoreflect.EnumNumber {
@@ -691,7 +740,7 @@ func (x pbRowUpdate_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbRowUpdate_Operation.Descriptor instead.
 func (pbRowUpdate_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{74, 0}
 }
 
 type pbReduce_Operation int32
@@ -758,11 +807,11 @@ func (x pbReduce_Operation) String() string {
 }
 
 func (pbReduce_Operation) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[10].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[11].Descriptor()
 }
 
 func (pbReduce_Operation) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[10]
+	return &file_mcomp_mcomp_proto_enumTypes[11]
 }
 
 func (x pbReduce_Operation) Number() protoreflect.EnumNumber {
@@ -771,7 +820,7 @@ func (x pbReduce_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbReduce_Operation.Descriptor instead.
 func (pbReduce_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{73, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{75, 0}
 }
 
 type pbTableFormat_IdType int32
@@ -810,11 +859,11 @@ func (x pbTableFormat_IdType) String() string {
 }
 
 func (pbTableFormat_IdType) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[11].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[12].Descriptor()
 }
 
 func (pbTableFormat_IdType) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[11]
+	return &file_mcomp_mcomp_proto_enumTypes[12]
 }
 
 func (x pbTableFormat_IdType) Number() protoreflect.EnumNumber {
@@ -823,7 +872,7 @@ func (x pbTableFormat_IdType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableFormat_IdType.Descriptor instead.
 func (pbTableFormat_IdType) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144, 0}
 }
 
 type pbTableFormat_WeightType int32
@@ -862,11 +911,11 @@ func (x pbTableFormat_WeightType) String() string {
 }
 
 func (pbTableFormat_WeightType) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[12].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[13].Descriptor()
 }
 
 func (pbTableFormat_WeightType) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[12]
+	return &file_mcomp_mcomp_proto_enumTypes[13]
 }
 
 func (x pbTableFormat_WeightType) Number() protoreflect.EnumNumber {
@@ -875,7 +924,7 @@ func (x pbTableFormat_WeightType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableFormat_WeightType.Descriptor instead.
 func (pbTableFormat_WeightType) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142, 1}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144, 1}
 }
 
 type pbTableFormat_Optimizer int32
@@ -917,11 +966,11 @@ func (x pbTableFormat_Optimizer) String() string {
 }
 
 func (pbTableFormat_Optimizer) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[13].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[14].Descriptor()
 }
 
 func (pbTableFormat_Optimizer) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[13]
+	return &file_mcomp_mcomp_proto_enumTypes[14]
 }
 
 func (x pbTableFormat_Optimizer) Number() protoreflect.EnumNumber {
@@ -930,7 +979,7 @@ func (x pbTableFormat_Optimizer) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableFormat_Optimizer.Descriptor instead.
 func (pbTableFormat_Optimizer) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142, 2}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144, 2}
 }
 
 type pbTableChange_Operation int32
@@ -975,11 +1024,11 @@ func (x pbTableChange_Operation) String() string {
 }
 
 func (pbTableChange_Operation) Descriptor() protoreflect.EnumDescriptor {
-	return file_mcomp_mcomp_proto_enumTypes[14].Descriptor()
+	return file_mcomp_mcomp_proto_enumTypes[15].Descriptor()
 }
 
 func (pbTableChange_Operation) Type() protoreflect.EnumType {
-	return &file_mcomp_mcomp_proto_enumTypes[14]
+	return &file_mcomp_mcomp_proto_enumTypes[15]
 }
 
 func (x pbTableChange_Operation) Number() protoreflect.EnumNumber {
@@ -988,7 +1037,7 @@ func (x pbTableChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableChange_Operation.Descriptor instead.
 func (pbTableChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{150, 0}
 }
 
 type pbRequest struct {
@@ -1011,6 +1060,7 @@ type pbRequest struct {
 	//	*pbRequest_RestoreLost
 	//	*pbRequest_EndCopies
 	//	*pbRequest_NewRegionEpoch
+	//	*pbRequest_CompareCopies
 	//	*pbRequest_Reclaim
 	//	*pbRequest_OpenSession
 	//	*pbRequest_CloseSession
@@ -1236,6 +1286,15 @@ func (x *pbRequest) GetNewRegionEpoch() *pbNewRegionEpoch {
 	if x != nil {
 		if x, ok := x.Op.(*pbRequest_NewRegionEpoch); ok {
 			return x.NewRegionEpoch
+		}
+	}
+	return nil
+}
+
+func (x *pbRequest) GetCompareCopies() *pbCompareCopies {
+	if x != nil {
+		if x, ok := x.Op.(*pbRequest_CompareCopies); ok {
+			return x.CompareCopies
 		}
 	}
 	return nil
@@ -1747,6 +1806,10 @@ type pbRequest_NewRegionEpoch struct {
 	NewRegionEpoch *pbNewRegionEpoch `protobuf:"bytes,21,opt,name=new_region_epoch,json=newRegionEpoch,proto3,oneof"`
 }
 
+type pbRequest_CompareCopies struct {
+	CompareCopies *pbCompareCopies `protobuf:"bytes,22,opt,name=compare_copies,json=compareCopies,proto3,oneof"`
+}
+
 type pbRequest_Reclaim struct {
 	Reclaim *pbReclaim `protobuf:"bytes,85,opt,name=reclaim,proto3,oneof"`
 }
@@ -1974,6 +2037,8 @@ func (*pbRequest_EndCopies) ispbRequest_Op() {}
 
 func (*pbRequest_NewRegionEpoch) ispbRequest_Op() {}
 
+func (*pbRequest_CompareCopies) ispbRequest_Op() {}
+
 func (*pbRequest_Reclaim) ispbRequest_Op() {}
 
 func (*pbRequest_OpenSession) ispbRequest_Op() {}
@@ -2095,6 +2160,7 @@ type pbResponse struct {
 	//	*pbResponse_RestoreEnd
 	//	*pbResponse_EndCopies
 	//	*pbResponse_NewRegionEpoch
+	//	*pbResponse_CompareCopies
 	//	*pbResponse_Reclaim
 	//	*pbResponse_OpenSession
 	//	*pbResponse_CloseSession
@@ -2317,6 +2383,15 @@ func (x *pbResponse) GetNewRegionEpoch() *pbNewRegionEpochResult {
 	if x != nil {
 		if x, ok := x.Result.(*pbResponse_NewRegionEpoch); ok {
 			return x.NewRegionEpoch
+		}
+	}
+	return nil
+}
+
+func (x *pbResponse) GetCompareCopies() *pbCompareCopiesResult {
+	if x != nil {
+		if x, ok := x.Result.(*pbResponse_CompareCopies); ok {
+			return x.CompareCopies
 		}
 	}
 	return nil
@@ -2739,6 +2814,10 @@ type pbResponse_NewRegionEpoch struct {
 	NewRegionEpoch *pbNewRegionEpochResult `protobuf:"bytes,21,opt,name=new_region_epoch,json=newRegionEpoch,proto3,oneof"`
 }
 
+type pbResponse_CompareCopies struct {
+	CompareCopies *pbCompareCopiesResult `protobuf:"bytes,22,opt,name=compare_copies,json=compareCopies,proto3,oneof"`
+}
+
 type pbResponse_Reclaim struct {
 	Reclaim *pbReclaimResult `protobuf:"bytes,85,opt,name=reclaim,proto3,oneof"`
 }
@@ -2924,6 +3003,8 @@ func (*pbResponse_RestoreEnd) ispbResponse_Result() {}
 func (*pbResponse_EndCopies) ispbResponse_Result() {}
 
 func (*pbResponse_NewRegionEpoch) ispbResponse_Result() {}
+
+func (*pbResponse_CompareCopies) ispbResponse_Result() {}
 
 func (*pbResponse_Reclaim) ispbResponse_Result() {}
 
@@ -6583,6 +6664,112 @@ func (x *pbEndCopiesResult) GetWaits() string {
 	return ""
 }
 
+// Compares the node's two copies while clients continue. It answers at once; repeat the request with the result's ticket until that is 0.
+// FAILED_PRECONDITION if the node has no backup, or one that cannot compare.
+type pbCompareCopies struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ticket        uint64                 `protobuf:"fixed64,1,opt,name=ticket,proto3" json:"ticket,omitempty"`                             // 0 requests a new comparison, and so does the ticket of an earlier primary
+	Keep          pbCompareCopies_Keep   `protobuf:"varint,2,opt,name=keep,proto3,enum=mcomp.v1.CompareCopies_Keep" json:"keep,omitempty"` // hand the node to this process, overwrite the other copy where it differs, and clear the recorded difference
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *pbCompareCopies) Reset() {
+	*x = pbCompareCopies{}
+	mi := &file_mcomp_mcomp_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbCompareCopies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbCompareCopies) ProtoMessage() {}
+
+func (x *pbCompareCopies) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_mcomp_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbCompareCopies.ProtoReflect.Descriptor instead.
+func (*pbCompareCopies) Descriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *pbCompareCopies) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
+func (x *pbCompareCopies) GetKeep() pbCompareCopies_Keep {
+	if x != nil {
+		return x.Keep
+	}
+	return pbCompareCopies_KEEP_UNSPECIFIED
+}
+
+type pbCompareCopiesResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ticket        uint64                 `protobuf:"fixed64,1,opt,name=ticket,proto3" json:"ticket,omitempty"`                                   // 0 = the comparison is complete; StatusResult.comparison has its result
+	RepairedBytes uint64                 `protobuf:"varint,2,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"` // with `keep`, once complete: the size of the stripes that were overwritten
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *pbCompareCopiesResult) Reset() {
+	*x = pbCompareCopiesResult{}
+	mi := &file_mcomp_mcomp_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbCompareCopiesResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbCompareCopiesResult) ProtoMessage() {}
+
+func (x *pbCompareCopiesResult) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_mcomp_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbCompareCopiesResult.ProtoReflect.Descriptor instead.
+func (*pbCompareCopiesResult) Descriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *pbCompareCopiesResult) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
+func (x *pbCompareCopiesResult) GetRepairedBytes() uint64 {
+	if x != nil {
+		return x.RepairedBytes
+	}
+	return 0
+}
+
 // Close the node: requests under way end first, later ones are answered UNAVAILABLE. No byte changes before the first RestoreData; if the
 // connections of all who named this restore_id end before that, the node serves again. UNAVAILABLE while another restore is under way
 // whose client is there, or a snapshot is being taken.
@@ -6598,7 +6785,7 @@ type pbRestoreBegin struct {
 
 func (x *pbRestoreBegin) Reset() {
 	*x = pbRestoreBegin{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[52]
+	mi := &file_mcomp_mcomp_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6797,7 @@ func (x *pbRestoreBegin) String() string {
 func (*pbRestoreBegin) ProtoMessage() {}
 
 func (x *pbRestoreBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[52]
+	mi := &file_mcomp_mcomp_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6810,7 @@ func (x *pbRestoreBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreBegin.ProtoReflect.Descriptor instead.
 func (*pbRestoreBegin) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{52}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *pbRestoreBegin) GetRestoreId() uint64 {
@@ -6662,7 +6849,7 @@ type pbRestoreBeginResult struct {
 
 func (x *pbRestoreBeginResult) Reset() {
 	*x = pbRestoreBeginResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[53]
+	mi := &file_mcomp_mcomp_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6674,7 +6861,7 @@ func (x *pbRestoreBeginResult) String() string {
 func (*pbRestoreBeginResult) ProtoMessage() {}
 
 func (x *pbRestoreBeginResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[53]
+	mi := &file_mcomp_mcomp_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6687,7 +6874,7 @@ func (x *pbRestoreBeginResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreBeginResult.ProtoReflect.Descriptor instead.
 func (*pbRestoreBeginResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{53}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{55}
 }
 
 // Store data at [address, address+size of data) and zeros behind it. The range lies on one node; address, size of data and zeros are multiples
@@ -6705,7 +6892,7 @@ type pbRestoreData struct {
 
 func (x *pbRestoreData) Reset() {
 	*x = pbRestoreData{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[54]
+	mi := &file_mcomp_mcomp_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6717,7 +6904,7 @@ func (x *pbRestoreData) String() string {
 func (*pbRestoreData) ProtoMessage() {}
 
 func (x *pbRestoreData) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[54]
+	mi := &file_mcomp_mcomp_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6730,7 +6917,7 @@ func (x *pbRestoreData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreData.ProtoReflect.Descriptor instead.
 func (*pbRestoreData) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{54}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *pbRestoreData) GetRestoreId() uint64 {
@@ -6776,7 +6963,7 @@ type pbRestoreDataResult struct {
 
 func (x *pbRestoreDataResult) Reset() {
 	*x = pbRestoreDataResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[55]
+	mi := &file_mcomp_mcomp_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6788,7 +6975,7 @@ func (x *pbRestoreDataResult) String() string {
 func (*pbRestoreDataResult) ProtoMessage() {}
 
 func (x *pbRestoreDataResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[55]
+	mi := &file_mcomp_mcomp_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6801,7 +6988,7 @@ func (x *pbRestoreDataResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreDataResult.ProtoReflect.Descriptor instead.
 func (*pbRestoreDataResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{55}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{57}
 }
 
 type pbRestoreEnd struct {
@@ -6814,7 +7001,7 @@ type pbRestoreEnd struct {
 
 func (x *pbRestoreEnd) Reset() {
 	*x = pbRestoreEnd{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[56]
+	mi := &file_mcomp_mcomp_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6826,7 +7013,7 @@ func (x *pbRestoreEnd) String() string {
 func (*pbRestoreEnd) ProtoMessage() {}
 
 func (x *pbRestoreEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[56]
+	mi := &file_mcomp_mcomp_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6839,7 +7026,7 @@ func (x *pbRestoreEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreEnd.ProtoReflect.Descriptor instead.
 func (*pbRestoreEnd) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{56}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *pbRestoreEnd) GetRestoreId() uint64 {
@@ -6864,7 +7051,7 @@ type pbRestoreEndResult struct {
 
 func (x *pbRestoreEndResult) Reset() {
 	*x = pbRestoreEndResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[57]
+	mi := &file_mcomp_mcomp_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6876,7 +7063,7 @@ func (x *pbRestoreEndResult) String() string {
 func (*pbRestoreEndResult) ProtoMessage() {}
 
 func (x *pbRestoreEndResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[57]
+	mi := &file_mcomp_mcomp_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6889,7 +7076,7 @@ func (x *pbRestoreEndResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreEndResult.ProtoReflect.Descriptor instead.
 func (*pbRestoreEndResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{57}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{59}
 }
 
 // A client's room for transactions at one node. Opened again by the same client it is the same session, as long as the node remembers it.
@@ -6903,7 +7090,7 @@ type pbOpenSession struct {
 
 func (x *pbOpenSession) Reset() {
 	*x = pbOpenSession{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[58]
+	mi := &file_mcomp_mcomp_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6915,7 +7102,7 @@ func (x *pbOpenSession) String() string {
 func (*pbOpenSession) ProtoMessage() {}
 
 func (x *pbOpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[58]
+	mi := &file_mcomp_mcomp_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6928,7 +7115,7 @@ func (x *pbOpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenSession.ProtoReflect.Descriptor instead.
 func (*pbOpenSession) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{58}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *pbOpenSession) GetClient() []byte {
@@ -6949,7 +7136,7 @@ type pbOpenSessionResult struct {
 
 func (x *pbOpenSessionResult) Reset() {
 	*x = pbOpenSessionResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[59]
+	mi := &file_mcomp_mcomp_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6961,7 +7148,7 @@ func (x *pbOpenSessionResult) String() string {
 func (*pbOpenSessionResult) ProtoMessage() {}
 
 func (x *pbOpenSessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[59]
+	mi := &file_mcomp_mcomp_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6974,7 +7161,7 @@ func (x *pbOpenSessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenSessionResult.ProtoReflect.Descriptor instead.
 func (*pbOpenSessionResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{59}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *pbOpenSessionResult) GetSession() uint32 {
@@ -7010,7 +7197,7 @@ type pbCloseSession struct {
 
 func (x *pbCloseSession) Reset() {
 	*x = pbCloseSession{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[60]
+	mi := &file_mcomp_mcomp_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7022,7 +7209,7 @@ func (x *pbCloseSession) String() string {
 func (*pbCloseSession) ProtoMessage() {}
 
 func (x *pbCloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[60]
+	mi := &file_mcomp_mcomp_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7035,7 +7222,7 @@ func (x *pbCloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCloseSession.ProtoReflect.Descriptor instead.
 func (*pbCloseSession) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{60}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *pbCloseSession) GetSession() uint32 {
@@ -7060,7 +7247,7 @@ type pbCloseSessionResult struct {
 
 func (x *pbCloseSessionResult) Reset() {
 	*x = pbCloseSessionResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[61]
+	mi := &file_mcomp_mcomp_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7259,7 @@ func (x *pbCloseSessionResult) String() string {
 func (*pbCloseSessionResult) ProtoMessage() {}
 
 func (x *pbCloseSessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[61]
+	mi := &file_mcomp_mcomp_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7272,7 @@ func (x *pbCloseSessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCloseSessionResult.ProtoReflect.Descriptor instead.
 func (*pbCloseSessionResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{61}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{63}
 }
 
 // A transaction at one node.
@@ -7101,7 +7288,7 @@ type pbTransactionId struct {
 
 func (x *pbTransactionId) Reset() {
 	*x = pbTransactionId{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[62]
+	mi := &file_mcomp_mcomp_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7113,7 +7300,7 @@ func (x *pbTransactionId) String() string {
 func (*pbTransactionId) ProtoMessage() {}
 
 func (x *pbTransactionId) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[62]
+	mi := &file_mcomp_mcomp_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7126,7 +7313,7 @@ func (x *pbTransactionId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTransactionId.ProtoReflect.Descriptor instead.
 func (*pbTransactionId) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{62}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *pbTransactionId) GetSession() uint32 {
@@ -7167,7 +7354,7 @@ type pbParticipant struct {
 
 func (x *pbParticipant) Reset() {
 	*x = pbParticipant{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[63]
+	mi := &file_mcomp_mcomp_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7179,7 +7366,7 @@ func (x *pbParticipant) String() string {
 func (*pbParticipant) ProtoMessage() {}
 
 func (x *pbParticipant) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[63]
+	mi := &file_mcomp_mcomp_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7192,7 +7379,7 @@ func (x *pbParticipant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbParticipant.ProtoReflect.Descriptor instead.
 func (*pbParticipant) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{63}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *pbParticipant) GetNode() uint32 {
@@ -7219,7 +7406,7 @@ type pbCompare struct {
 
 func (x *pbCompare) Reset() {
 	*x = pbCompare{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[64]
+	mi := &file_mcomp_mcomp_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7231,7 +7418,7 @@ func (x *pbCompare) String() string {
 func (*pbCompare) ProtoMessage() {}
 
 func (x *pbCompare) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[64]
+	mi := &file_mcomp_mcomp_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7244,7 +7431,7 @@ func (x *pbCompare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCompare.ProtoReflect.Descriptor instead.
 func (*pbCompare) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{64}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *pbCompare) GetAddress() uint64 {
@@ -7278,7 +7465,7 @@ type pbItems struct {
 
 func (x *pbItems) Reset() {
 	*x = pbItems{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[65]
+	mi := &file_mcomp_mcomp_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7290,7 +7477,7 @@ func (x *pbItems) String() string {
 func (*pbItems) ProtoMessage() {}
 
 func (x *pbItems) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[65]
+	mi := &file_mcomp_mcomp_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7303,7 +7490,7 @@ func (x *pbItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbItems.ProtoReflect.Descriptor instead.
 func (*pbItems) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{65}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *pbItems) GetCompares() []*pbCompare {
@@ -7353,7 +7540,7 @@ type pbExecute struct {
 
 func (x *pbExecute) Reset() {
 	*x = pbExecute{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[66]
+	mi := &file_mcomp_mcomp_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7365,7 +7552,7 @@ func (x *pbExecute) String() string {
 func (*pbExecute) ProtoMessage() {}
 
 func (x *pbExecute) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[66]
+	mi := &file_mcomp_mcomp_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7378,7 +7565,7 @@ func (x *pbExecute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbExecute.ProtoReflect.Descriptor instead.
 func (*pbExecute) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{66}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *pbExecute) GetId() *pbTransactionId {
@@ -7414,7 +7601,7 @@ type pbPrepare struct {
 
 func (x *pbPrepare) Reset() {
 	*x = pbPrepare{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[67]
+	mi := &file_mcomp_mcomp_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7426,7 +7613,7 @@ func (x *pbPrepare) String() string {
 func (*pbPrepare) ProtoMessage() {}
 
 func (x *pbPrepare) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[67]
+	mi := &file_mcomp_mcomp_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7439,7 +7626,7 @@ func (x *pbPrepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPrepare.ProtoReflect.Descriptor instead.
 func (*pbPrepare) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{67}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *pbPrepare) GetId() *pbTransactionId {
@@ -7477,7 +7664,7 @@ type pbDecide struct {
 
 func (x *pbDecide) Reset() {
 	*x = pbDecide{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[68]
+	mi := &file_mcomp_mcomp_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7489,7 +7676,7 @@ func (x *pbDecide) String() string {
 func (*pbDecide) ProtoMessage() {}
 
 func (x *pbDecide) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[68]
+	mi := &file_mcomp_mcomp_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7502,7 +7689,7 @@ func (x *pbDecide) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDecide.ProtoReflect.Descriptor instead.
 func (*pbDecide) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{68}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *pbDecide) GetId() *pbTransactionId {
@@ -7552,7 +7739,7 @@ type pbResolve struct {
 
 func (x *pbResolve) Reset() {
 	*x = pbResolve{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[69]
+	mi := &file_mcomp_mcomp_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7564,7 +7751,7 @@ func (x *pbResolve) String() string {
 func (*pbResolve) ProtoMessage() {}
 
 func (x *pbResolve) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[69]
+	mi := &file_mcomp_mcomp_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7577,7 +7764,7 @@ func (x *pbResolve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbResolve.ProtoReflect.Descriptor instead.
 func (*pbResolve) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{69}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *pbResolve) GetId() *pbTransactionId {
@@ -7622,7 +7809,7 @@ type pbTransactionResult struct {
 
 func (x *pbTransactionResult) Reset() {
 	*x = pbTransactionResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[70]
+	mi := &file_mcomp_mcomp_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7634,7 +7821,7 @@ func (x *pbTransactionResult) String() string {
 func (*pbTransactionResult) ProtoMessage() {}
 
 func (x *pbTransactionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[70]
+	mi := &file_mcomp_mcomp_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7647,7 +7834,7 @@ func (x *pbTransactionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTransactionResult.ProtoReflect.Descriptor instead.
 func (*pbTransactionResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{70}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *pbTransactionResult) GetOutcome() pbTransactionResult_Outcome {
@@ -7725,7 +7912,7 @@ type pbUpdate struct {
 
 func (x *pbUpdate) Reset() {
 	*x = pbUpdate{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[71]
+	mi := &file_mcomp_mcomp_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7737,7 +7924,7 @@ func (x *pbUpdate) String() string {
 func (*pbUpdate) ProtoMessage() {}
 
 func (x *pbUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[71]
+	mi := &file_mcomp_mcomp_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7750,7 +7937,7 @@ func (x *pbUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbUpdate.ProtoReflect.Descriptor instead.
 func (*pbUpdate) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{71}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *pbUpdate) GetId() *pbTransactionId {
@@ -7789,7 +7976,7 @@ type pbRowUpdate struct {
 
 func (x *pbRowUpdate) Reset() {
 	*x = pbRowUpdate{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[72]
+	mi := &file_mcomp_mcomp_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7801,7 +7988,7 @@ func (x *pbRowUpdate) String() string {
 func (*pbRowUpdate) ProtoMessage() {}
 
 func (x *pbRowUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[72]
+	mi := &file_mcomp_mcomp_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7814,7 +8001,7 @@ func (x *pbRowUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRowUpdate.ProtoReflect.Descriptor instead.
 func (*pbRowUpdate) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *pbRowUpdate) GetOperation() pbRowUpdate_Operation {
@@ -7900,7 +8087,7 @@ type pbReduce struct {
 
 func (x *pbReduce) Reset() {
 	*x = pbReduce{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[73]
+	mi := &file_mcomp_mcomp_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7912,7 +8099,7 @@ func (x *pbReduce) String() string {
 func (*pbReduce) ProtoMessage() {}
 
 func (x *pbReduce) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[73]
+	mi := &file_mcomp_mcomp_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7925,7 +8112,7 @@ func (x *pbReduce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReduce.ProtoReflect.Descriptor instead.
 func (*pbReduce) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{73}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *pbReduce) GetOperation() pbReduce_Operation {
@@ -7990,7 +8177,7 @@ type pbReduceResult struct {
 
 func (x *pbReduceResult) Reset() {
 	*x = pbReduceResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[74]
+	mi := &file_mcomp_mcomp_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8002,7 +8189,7 @@ func (x *pbReduceResult) String() string {
 func (*pbReduceResult) ProtoMessage() {}
 
 func (x *pbReduceResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[74]
+	mi := &file_mcomp_mcomp_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8015,7 +8202,7 @@ func (x *pbReduceResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReduceResult.ProtoReflect.Descriptor instead.
 func (*pbReduceResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{74}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *pbReduceResult) GetValue() uint64 {
@@ -8048,7 +8235,7 @@ type pbListTransactions struct {
 
 func (x *pbListTransactions) Reset() {
 	*x = pbListTransactions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[75]
+	mi := &file_mcomp_mcomp_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8060,7 +8247,7 @@ func (x *pbListTransactions) String() string {
 func (*pbListTransactions) ProtoMessage() {}
 
 func (x *pbListTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[75]
+	mi := &file_mcomp_mcomp_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8073,7 +8260,7 @@ func (x *pbListTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListTransactions.ProtoReflect.Descriptor instead.
 func (*pbListTransactions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{75}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{77}
 }
 
 type pbPreparedTransaction struct {
@@ -8087,7 +8274,7 @@ type pbPreparedTransaction struct {
 
 func (x *pbPreparedTransaction) Reset() {
 	*x = pbPreparedTransaction{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[76]
+	mi := &file_mcomp_mcomp_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8099,7 +8286,7 @@ func (x *pbPreparedTransaction) String() string {
 func (*pbPreparedTransaction) ProtoMessage() {}
 
 func (x *pbPreparedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[76]
+	mi := &file_mcomp_mcomp_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8112,7 +8299,7 @@ func (x *pbPreparedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPreparedTransaction.ProtoReflect.Descriptor instead.
 func (*pbPreparedTransaction) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{76}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *pbPreparedTransaction) GetId() *pbTransactionId {
@@ -8146,7 +8333,7 @@ type pbListTransactionsResult struct {
 
 func (x *pbListTransactionsResult) Reset() {
 	*x = pbListTransactionsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[77]
+	mi := &file_mcomp_mcomp_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8345,7 @@ func (x *pbListTransactionsResult) String() string {
 func (*pbListTransactionsResult) ProtoMessage() {}
 
 func (x *pbListTransactionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[77]
+	mi := &file_mcomp_mcomp_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8358,7 @@ func (x *pbListTransactionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListTransactionsResult.ProtoReflect.Descriptor instead.
 func (*pbListTransactionsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{77}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *pbListTransactionsResult) GetTransactions() []*pbPreparedTransaction {
@@ -8201,7 +8388,7 @@ type pbMapQuery struct {
 
 func (x *pbMapQuery) Reset() {
 	*x = pbMapQuery{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[78]
+	mi := &file_mcomp_mcomp_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8213,7 +8400,7 @@ func (x *pbMapQuery) String() string {
 func (*pbMapQuery) ProtoMessage() {}
 
 func (x *pbMapQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[78]
+	mi := &file_mcomp_mcomp_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8226,7 +8413,7 @@ func (x *pbMapQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMapQuery.ProtoReflect.Descriptor instead.
 func (*pbMapQuery) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{78}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *pbMapQuery) GetAddress() uint64 {
@@ -8271,7 +8458,7 @@ type pbMapResult struct {
 
 func (x *pbMapResult) Reset() {
 	*x = pbMapResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[79]
+	mi := &file_mcomp_mcomp_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8283,7 +8470,7 @@ func (x *pbMapResult) String() string {
 func (*pbMapResult) ProtoMessage() {}
 
 func (x *pbMapResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[79]
+	mi := &file_mcomp_mcomp_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8296,7 +8483,7 @@ func (x *pbMapResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMapResult.ProtoReflect.Descriptor instead.
 func (*pbMapResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{79}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *pbMapResult) GetWrites() []uint64 {
@@ -8350,7 +8537,7 @@ type pbWatch struct {
 
 func (x *pbWatch) Reset() {
 	*x = pbWatch{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[80]
+	mi := &file_mcomp_mcomp_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8362,7 +8549,7 @@ func (x *pbWatch) String() string {
 func (*pbWatch) ProtoMessage() {}
 
 func (x *pbWatch) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[80]
+	mi := &file_mcomp_mcomp_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8375,7 +8562,7 @@ func (x *pbWatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWatch.ProtoReflect.Descriptor instead.
 func (*pbWatch) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{80}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *pbWatch) GetAddress() uint64 {
@@ -8423,7 +8610,7 @@ type pbWatchResult struct {
 
 func (x *pbWatchResult) Reset() {
 	*x = pbWatchResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[81]
+	mi := &file_mcomp_mcomp_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8435,7 +8622,7 @@ func (x *pbWatchResult) String() string {
 func (*pbWatchResult) ProtoMessage() {}
 
 func (x *pbWatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[81]
+	mi := &file_mcomp_mcomp_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8448,7 +8635,7 @@ func (x *pbWatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWatchResult.ProtoReflect.Descriptor instead.
 func (*pbWatchResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{81}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *pbWatchResult) GetPages() []*pbWatchedPage {
@@ -8476,7 +8663,7 @@ type pbWatchedPage struct {
 
 func (x *pbWatchedPage) Reset() {
 	*x = pbWatchedPage{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[82]
+	mi := &file_mcomp_mcomp_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8488,7 +8675,7 @@ func (x *pbWatchedPage) String() string {
 func (*pbWatchedPage) ProtoMessage() {}
 
 func (x *pbWatchedPage) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[82]
+	mi := &file_mcomp_mcomp_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8501,7 +8688,7 @@ func (x *pbWatchedPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWatchedPage.ProtoReflect.Descriptor instead.
 func (*pbWatchedPage) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{82}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *pbWatchedPage) GetIndex() uint32 {
@@ -8534,7 +8721,7 @@ type pbStatsQuery struct {
 
 func (x *pbStatsQuery) Reset() {
 	*x = pbStatsQuery{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[83]
+	mi := &file_mcomp_mcomp_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8546,7 +8733,7 @@ func (x *pbStatsQuery) String() string {
 func (*pbStatsQuery) ProtoMessage() {}
 
 func (x *pbStatsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[83]
+	mi := &file_mcomp_mcomp_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8559,7 +8746,7 @@ func (x *pbStatsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStatsQuery.ProtoReflect.Descriptor instead.
 func (*pbStatsQuery) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{83}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{85}
 }
 
 type pbStatsResult struct {
@@ -8571,7 +8758,7 @@ type pbStatsResult struct {
 
 func (x *pbStatsResult) Reset() {
 	*x = pbStatsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[84]
+	mi := &file_mcomp_mcomp_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8583,7 +8770,7 @@ func (x *pbStatsResult) String() string {
 func (*pbStatsResult) ProtoMessage() {}
 
 func (x *pbStatsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[84]
+	mi := &file_mcomp_mcomp_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8596,7 +8783,7 @@ func (x *pbStatsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStatsResult.ProtoReflect.Descriptor instead.
 func (*pbStatsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{84}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *pbStatsResult) GetOperations() []*pbOperationStats {
@@ -8623,7 +8810,7 @@ type pbOperationStats struct {
 
 func (x *pbOperationStats) Reset() {
 	*x = pbOperationStats{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[85]
+	mi := &file_mcomp_mcomp_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8635,7 +8822,7 @@ func (x *pbOperationStats) String() string {
 func (*pbOperationStats) ProtoMessage() {}
 
 func (x *pbOperationStats) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[85]
+	mi := &file_mcomp_mcomp_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8648,7 +8835,7 @@ func (x *pbOperationStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOperationStats.ProtoReflect.Descriptor instead.
 func (*pbOperationStats) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{85}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *pbOperationStats) GetOperation() string {
@@ -8697,7 +8884,7 @@ type pbDiagnose struct {
 
 func (x *pbDiagnose) Reset() {
 	*x = pbDiagnose{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[86]
+	mi := &file_mcomp_mcomp_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8709,7 +8896,7 @@ func (x *pbDiagnose) String() string {
 func (*pbDiagnose) ProtoMessage() {}
 
 func (x *pbDiagnose) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[86]
+	mi := &file_mcomp_mcomp_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8722,7 +8909,7 @@ func (x *pbDiagnose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDiagnose.ProtoReflect.Descriptor instead.
 func (*pbDiagnose) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{86}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *pbDiagnose) GetPeers() []uint32 {
@@ -8756,7 +8943,7 @@ type pbDiagnoseResult struct {
 
 func (x *pbDiagnoseResult) Reset() {
 	*x = pbDiagnoseResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[87]
+	mi := &file_mcomp_mcomp_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8768,7 +8955,7 @@ func (x *pbDiagnoseResult) String() string {
 func (*pbDiagnoseResult) ProtoMessage() {}
 
 func (x *pbDiagnoseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[87]
+	mi := &file_mcomp_mcomp_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8781,7 +8968,7 @@ func (x *pbDiagnoseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDiagnoseResult.ProtoReflect.Descriptor instead.
 func (*pbDiagnoseResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{87}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *pbDiagnoseResult) GetConfigHash() uint32 {
@@ -8858,7 +9045,7 @@ type pbPeerState struct {
 
 func (x *pbPeerState) Reset() {
 	*x = pbPeerState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[88]
+	mi := &file_mcomp_mcomp_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8870,7 +9057,7 @@ func (x *pbPeerState) String() string {
 func (*pbPeerState) ProtoMessage() {}
 
 func (x *pbPeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[88]
+	mi := &file_mcomp_mcomp_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8883,7 +9070,7 @@ func (x *pbPeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPeerState.ProtoReflect.Descriptor instead.
 func (*pbPeerState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{88}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *pbPeerState) GetNode() uint32 {
@@ -8928,7 +9115,7 @@ type pbTake struct {
 
 func (x *pbTake) Reset() {
 	*x = pbTake{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[89]
+	mi := &file_mcomp_mcomp_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8940,7 +9127,7 @@ func (x *pbTake) String() string {
 func (*pbTake) ProtoMessage() {}
 
 func (x *pbTake) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[89]
+	mi := &file_mcomp_mcomp_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8953,7 +9140,7 @@ func (x *pbTake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTake.ProtoReflect.Descriptor instead.
 func (*pbTake) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{89}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *pbTake) GetAddress() uint64 {
@@ -9061,7 +9248,7 @@ type pbTakeResult struct {
 
 func (x *pbTakeResult) Reset() {
 	*x = pbTakeResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[90]
+	mi := &file_mcomp_mcomp_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9073,7 +9260,7 @@ func (x *pbTakeResult) String() string {
 func (*pbTakeResult) ProtoMessage() {}
 
 func (x *pbTakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[90]
+	mi := &file_mcomp_mcomp_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9086,7 +9273,7 @@ func (x *pbTakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTakeResult.ProtoReflect.Descriptor instead.
 func (*pbTakeResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{90}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *pbTakeResult) GetTaken() bool {
@@ -9145,7 +9332,7 @@ type pbRelease struct {
 
 func (x *pbRelease) Reset() {
 	*x = pbRelease{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[91]
+	mi := &file_mcomp_mcomp_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9157,7 +9344,7 @@ func (x *pbRelease) String() string {
 func (*pbRelease) ProtoMessage() {}
 
 func (x *pbRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[91]
+	mi := &file_mcomp_mcomp_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9170,7 +9357,7 @@ func (x *pbRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRelease.ProtoReflect.Descriptor instead.
 func (*pbRelease) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{91}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *pbRelease) GetAddress() uint64 {
@@ -9217,7 +9404,7 @@ type pbReleaseResult struct {
 
 func (x *pbReleaseResult) Reset() {
 	*x = pbReleaseResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[92]
+	mi := &file_mcomp_mcomp_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9229,7 +9416,7 @@ func (x *pbReleaseResult) String() string {
 func (*pbReleaseResult) ProtoMessage() {}
 
 func (x *pbReleaseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[92]
+	mi := &file_mcomp_mcomp_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9242,7 +9429,7 @@ func (x *pbReleaseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReleaseResult.ProtoReflect.Descriptor instead.
 func (*pbReleaseResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{92}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *pbReleaseResult) GetHeld() bool {
@@ -9263,7 +9450,7 @@ type pbKeepOwner struct {
 
 func (x *pbKeepOwner) Reset() {
 	*x = pbKeepOwner{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[93]
+	mi := &file_mcomp_mcomp_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9275,7 +9462,7 @@ func (x *pbKeepOwner) String() string {
 func (*pbKeepOwner) ProtoMessage() {}
 
 func (x *pbKeepOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[93]
+	mi := &file_mcomp_mcomp_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9288,7 +9475,7 @@ func (x *pbKeepOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbKeepOwner.ProtoReflect.Descriptor instead.
 func (*pbKeepOwner) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{93}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *pbKeepOwner) GetOwner() []byte {
@@ -9315,7 +9502,7 @@ type pbKeepOwnerResult struct {
 
 func (x *pbKeepOwnerResult) Reset() {
 	*x = pbKeepOwnerResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[94]
+	mi := &file_mcomp_mcomp_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9327,7 +9514,7 @@ func (x *pbKeepOwnerResult) String() string {
 func (*pbKeepOwnerResult) ProtoMessage() {}
 
 func (x *pbKeepOwnerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[94]
+	mi := &file_mcomp_mcomp_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9340,7 +9527,7 @@ func (x *pbKeepOwnerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbKeepOwnerResult.ProtoReflect.Descriptor instead.
 func (*pbKeepOwnerResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{94}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *pbKeepOwnerResult) GetKnown() bool {
@@ -9372,7 +9559,7 @@ type pbHolders struct {
 
 func (x *pbHolders) Reset() {
 	*x = pbHolders{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[95]
+	mi := &file_mcomp_mcomp_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9384,7 +9571,7 @@ func (x *pbHolders) String() string {
 func (*pbHolders) ProtoMessage() {}
 
 func (x *pbHolders) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[95]
+	mi := &file_mcomp_mcomp_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9397,7 +9584,7 @@ func (x *pbHolders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbHolders.ProtoReflect.Descriptor instead.
 func (*pbHolders) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{95}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *pbHolders) GetAddress() uint64 {
@@ -9458,7 +9645,7 @@ type pbHoldersResult struct {
 
 func (x *pbHoldersResult) Reset() {
 	*x = pbHoldersResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[96]
+	mi := &file_mcomp_mcomp_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9470,7 +9657,7 @@ func (x *pbHoldersResult) String() string {
 func (*pbHoldersResult) ProtoMessage() {}
 
 func (x *pbHoldersResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[96]
+	mi := &file_mcomp_mcomp_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9483,7 +9670,7 @@ func (x *pbHoldersResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbHoldersResult.ProtoReflect.Descriptor instead.
 func (*pbHoldersResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{96}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *pbHoldersResult) GetVersion() uint64 {
@@ -9553,7 +9740,7 @@ type pbWaiter struct {
 
 func (x *pbWaiter) Reset() {
 	*x = pbWaiter{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[97]
+	mi := &file_mcomp_mcomp_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9565,7 +9752,7 @@ func (x *pbWaiter) String() string {
 func (*pbWaiter) ProtoMessage() {}
 
 func (x *pbWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[97]
+	mi := &file_mcomp_mcomp_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9578,7 +9765,7 @@ func (x *pbWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWaiter.ProtoReflect.Descriptor instead.
 func (*pbWaiter) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{97}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *pbWaiter) GetName() string {
@@ -9614,7 +9801,7 @@ type pbHolder struct {
 
 func (x *pbHolder) Reset() {
 	*x = pbHolder{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[98]
+	mi := &file_mcomp_mcomp_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9626,7 +9813,7 @@ func (x *pbHolder) String() string {
 func (*pbHolder) ProtoMessage() {}
 
 func (x *pbHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[98]
+	mi := &file_mcomp_mcomp_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9639,7 +9826,7 @@ func (x *pbHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbHolder.ProtoReflect.Descriptor instead.
 func (*pbHolder) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{98}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *pbHolder) GetName() string {
@@ -9683,7 +9870,7 @@ type pbPart struct {
 
 func (x *pbPart) Reset() {
 	*x = pbPart{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[99]
+	mi := &file_mcomp_mcomp_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9695,7 +9882,7 @@ func (x *pbPart) String() string {
 func (*pbPart) ProtoMessage() {}
 
 func (x *pbPart) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[99]
+	mi := &file_mcomp_mcomp_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9708,7 +9895,7 @@ func (x *pbPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPart.ProtoReflect.Descriptor instead.
 func (*pbPart) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{99}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *pbPart) GetAddress() uint64 {
@@ -9750,7 +9937,7 @@ type pbValue struct {
 
 func (x *pbValue) Reset() {
 	*x = pbValue{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[100]
+	mi := &file_mcomp_mcomp_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9762,7 +9949,7 @@ func (x *pbValue) String() string {
 func (*pbValue) ProtoMessage() {}
 
 func (x *pbValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[100]
+	mi := &file_mcomp_mcomp_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9775,7 +9962,7 @@ func (x *pbValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbValue.ProtoReflect.Descriptor instead.
 func (*pbValue) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{100}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *pbValue) GetValue() ispbValue_Value {
@@ -9904,7 +10091,7 @@ type pbOpenPart struct {
 
 func (x *pbOpenPart) Reset() {
 	*x = pbOpenPart{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[101]
+	mi := &file_mcomp_mcomp_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9916,7 +10103,7 @@ func (x *pbOpenPart) String() string {
 func (*pbOpenPart) ProtoMessage() {}
 
 func (x *pbOpenPart) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[101]
+	mi := &file_mcomp_mcomp_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9929,7 +10116,7 @@ func (x *pbOpenPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenPart.ProtoReflect.Descriptor instead.
 func (*pbOpenPart) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{101}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *pbOpenPart) GetPart() *pbPart {
@@ -10022,7 +10209,7 @@ type pbMaintenance struct {
 
 func (x *pbMaintenance) Reset() {
 	*x = pbMaintenance{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[102]
+	mi := &file_mcomp_mcomp_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10034,7 +10221,7 @@ func (x *pbMaintenance) String() string {
 func (*pbMaintenance) ProtoMessage() {}
 
 func (x *pbMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[102]
+	mi := &file_mcomp_mcomp_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10047,7 +10234,7 @@ func (x *pbMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMaintenance.ProtoReflect.Descriptor instead.
 func (*pbMaintenance) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{102}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *pbMaintenance) GetUnpin() bool {
@@ -10094,7 +10281,7 @@ type pbMaintenanceResult struct {
 
 func (x *pbMaintenanceResult) Reset() {
 	*x = pbMaintenanceResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[103]
+	mi := &file_mcomp_mcomp_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10106,7 +10293,7 @@ func (x *pbMaintenanceResult) String() string {
 func (*pbMaintenanceResult) ProtoMessage() {}
 
 func (x *pbMaintenanceResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[103]
+	mi := &file_mcomp_mcomp_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10119,7 +10306,7 @@ func (x *pbMaintenanceResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMaintenanceResult.ProtoReflect.Descriptor instead.
 func (*pbMaintenanceResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{103}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *pbMaintenanceResult) GetNextBlock() uint32 {
@@ -10144,7 +10331,7 @@ type pbDictOptions struct {
 
 func (x *pbDictOptions) Reset() {
 	*x = pbDictOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[104]
+	mi := &file_mcomp_mcomp_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10156,7 +10343,7 @@ func (x *pbDictOptions) String() string {
 func (*pbDictOptions) ProtoMessage() {}
 
 func (x *pbDictOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[104]
+	mi := &file_mcomp_mcomp_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10169,7 +10356,7 @@ func (x *pbDictOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictOptions.ProtoReflect.Descriptor instead.
 func (*pbDictOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{104}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *pbDictOptions) GetCache() bool {
@@ -10209,7 +10396,7 @@ type pbJobOptions struct {
 
 func (x *pbJobOptions) Reset() {
 	*x = pbJobOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[105]
+	mi := &file_mcomp_mcomp_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10221,7 +10408,7 @@ func (x *pbJobOptions) String() string {
 func (*pbJobOptions) ProtoMessage() {}
 
 func (x *pbJobOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[105]
+	mi := &file_mcomp_mcomp_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10234,7 +10421,7 @@ func (x *pbJobOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobOptions.ProtoReflect.Descriptor instead.
 func (*pbJobOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{105}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *pbJobOptions) GetAttempts() uint32 {
@@ -10252,7 +10439,7 @@ type pbLogOptions struct {
 
 func (x *pbLogOptions) Reset() {
 	*x = pbLogOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[106]
+	mi := &file_mcomp_mcomp_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10264,7 +10451,7 @@ func (x *pbLogOptions) String() string {
 func (*pbLogOptions) ProtoMessage() {}
 
 func (x *pbLogOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[106]
+	mi := &file_mcomp_mcomp_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10277,7 +10464,7 @@ func (x *pbLogOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogOptions.ProtoReflect.Descriptor instead.
 func (*pbLogOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{106}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{108}
 }
 
 type pbOpenPartResult struct {
@@ -10294,7 +10481,7 @@ type pbOpenPartResult struct {
 
 func (x *pbOpenPartResult) Reset() {
 	*x = pbOpenPartResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[107]
+	mi := &file_mcomp_mcomp_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10306,7 +10493,7 @@ func (x *pbOpenPartResult) String() string {
 func (*pbOpenPartResult) ProtoMessage() {}
 
 func (x *pbOpenPartResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[107]
+	mi := &file_mcomp_mcomp_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10319,7 +10506,7 @@ func (x *pbOpenPartResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenPartResult.ProtoReflect.Descriptor instead.
 func (*pbOpenPartResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{107}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *pbOpenPartResult) GetId() uint64 {
@@ -10378,7 +10565,7 @@ type pbDictState struct {
 
 func (x *pbDictState) Reset() {
 	*x = pbDictState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[108]
+	mi := &file_mcomp_mcomp_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10390,7 +10577,7 @@ func (x *pbDictState) String() string {
 func (*pbDictState) ProtoMessage() {}
 
 func (x *pbDictState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[108]
+	mi := &file_mcomp_mcomp_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10403,7 +10590,7 @@ func (x *pbDictState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictState.ProtoReflect.Descriptor instead.
 func (*pbDictState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{108}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *pbDictState) GetOptions() *pbDictOptions {
@@ -10455,7 +10642,7 @@ type pbJobState struct {
 
 func (x *pbJobState) Reset() {
 	*x = pbJobState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[109]
+	mi := &file_mcomp_mcomp_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10467,7 +10654,7 @@ func (x *pbJobState) String() string {
 func (*pbJobState) ProtoMessage() {}
 
 func (x *pbJobState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[109]
+	mi := &file_mcomp_mcomp_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10480,7 +10667,7 @@ func (x *pbJobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobState.ProtoReflect.Descriptor instead.
 func (*pbJobState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{109}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *pbJobState) GetOptions() *pbJobOptions {
@@ -10532,7 +10719,7 @@ type pbLogState struct {
 
 func (x *pbLogState) Reset() {
 	*x = pbLogState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[110]
+	mi := &file_mcomp_mcomp_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10544,7 +10731,7 @@ func (x *pbLogState) String() string {
 func (*pbLogState) ProtoMessage() {}
 
 func (x *pbLogState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[110]
+	mi := &file_mcomp_mcomp_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10557,7 +10744,7 @@ func (x *pbLogState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogState.ProtoReflect.Descriptor instead.
 func (*pbLogState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{110}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *pbLogState) GetFirst() uint64 {
@@ -10627,7 +10814,7 @@ type pbStep struct {
 
 func (x *pbStep) Reset() {
 	*x = pbStep{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[111]
+	mi := &file_mcomp_mcomp_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10639,7 +10826,7 @@ func (x *pbStep) String() string {
 func (*pbStep) ProtoMessage() {}
 
 func (x *pbStep) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[111]
+	mi := &file_mcomp_mcomp_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10652,7 +10839,7 @@ func (x *pbStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStep.ProtoReflect.Descriptor instead.
 func (*pbStep) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{111}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *pbStep) GetPart() *pbPart {
@@ -10976,7 +11163,7 @@ type pbDictPut struct {
 
 func (x *pbDictPut) Reset() {
 	*x = pbDictPut{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[112]
+	mi := &file_mcomp_mcomp_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10988,7 +11175,7 @@ func (x *pbDictPut) String() string {
 func (*pbDictPut) ProtoMessage() {}
 
 func (x *pbDictPut) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[112]
+	mi := &file_mcomp_mcomp_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11001,7 +11188,7 @@ func (x *pbDictPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictPut.ProtoReflect.Descriptor instead.
 func (*pbDictPut) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{112}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *pbDictPut) GetKey() []byte {
@@ -11101,7 +11288,7 @@ type pbDictRemove struct {
 
 func (x *pbDictRemove) Reset() {
 	*x = pbDictRemove{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[113]
+	mi := &file_mcomp_mcomp_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11113,7 +11300,7 @@ func (x *pbDictRemove) String() string {
 func (*pbDictRemove) ProtoMessage() {}
 
 func (x *pbDictRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[113]
+	mi := &file_mcomp_mcomp_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11126,7 +11313,7 @@ func (x *pbDictRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictRemove.ProtoReflect.Descriptor instead.
 func (*pbDictRemove) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{113}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *pbDictRemove) GetKey() []byte {
@@ -11166,7 +11353,7 @@ type pbDictAdd struct {
 
 func (x *pbDictAdd) Reset() {
 	*x = pbDictAdd{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[114]
+	mi := &file_mcomp_mcomp_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11178,7 +11365,7 @@ func (x *pbDictAdd) String() string {
 func (*pbDictAdd) ProtoMessage() {}
 
 func (x *pbDictAdd) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[114]
+	mi := &file_mcomp_mcomp_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11191,7 +11378,7 @@ func (x *pbDictAdd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictAdd.ProtoReflect.Descriptor instead.
 func (*pbDictAdd) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{114}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *pbDictAdd) GetKey() []byte {
@@ -11262,7 +11449,7 @@ type pbDictAllow struct {
 
 func (x *pbDictAllow) Reset() {
 	*x = pbDictAllow{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[115]
+	mi := &file_mcomp_mcomp_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11274,7 +11461,7 @@ func (x *pbDictAllow) String() string {
 func (*pbDictAllow) ProtoMessage() {}
 
 func (x *pbDictAllow) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[115]
+	mi := &file_mcomp_mcomp_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11287,7 +11474,7 @@ func (x *pbDictAllow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictAllow.ProtoReflect.Descriptor instead.
 func (*pbDictAllow) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{115}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *pbDictAllow) GetKey() []byte {
@@ -11328,7 +11515,7 @@ type pbDictRenew struct {
 
 func (x *pbDictRenew) Reset() {
 	*x = pbDictRenew{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[116]
+	mi := &file_mcomp_mcomp_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11340,7 +11527,7 @@ func (x *pbDictRenew) String() string {
 func (*pbDictRenew) ProtoMessage() {}
 
 func (x *pbDictRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[116]
+	mi := &file_mcomp_mcomp_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11353,7 +11540,7 @@ func (x *pbDictRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictRenew.ProtoReflect.Descriptor instead.
 func (*pbDictRenew) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{116}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *pbDictRenew) GetKey() []byte {
@@ -11380,7 +11567,7 @@ type pbDictCheck struct {
 
 func (x *pbDictCheck) Reset() {
 	*x = pbDictCheck{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[117]
+	mi := &file_mcomp_mcomp_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11392,7 +11579,7 @@ func (x *pbDictCheck) String() string {
 func (*pbDictCheck) ProtoMessage() {}
 
 func (x *pbDictCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[117]
+	mi := &file_mcomp_mcomp_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11405,7 +11592,7 @@ func (x *pbDictCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictCheck.ProtoReflect.Descriptor instead.
 func (*pbDictCheck) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{117}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *pbDictCheck) GetKey() []byte {
@@ -11430,7 +11617,7 @@ type pbDictClear struct {
 
 func (x *pbDictClear) Reset() {
 	*x = pbDictClear{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[118]
+	mi := &file_mcomp_mcomp_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11442,7 +11629,7 @@ func (x *pbDictClear) String() string {
 func (*pbDictClear) ProtoMessage() {}
 
 func (x *pbDictClear) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[118]
+	mi := &file_mcomp_mcomp_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11455,7 +11642,7 @@ func (x *pbDictClear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictClear.ProtoReflect.Descriptor instead.
 func (*pbDictClear) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{118}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{120}
 }
 
 type pbJobPut struct {
@@ -11468,7 +11655,7 @@ type pbJobPut struct {
 
 func (x *pbJobPut) Reset() {
 	*x = pbJobPut{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[119]
+	mi := &file_mcomp_mcomp_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11480,7 +11667,7 @@ func (x *pbJobPut) String() string {
 func (*pbJobPut) ProtoMessage() {}
 
 func (x *pbJobPut) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[119]
+	mi := &file_mcomp_mcomp_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11493,7 +11680,7 @@ func (x *pbJobPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobPut.ProtoReflect.Descriptor instead.
 func (*pbJobPut) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{119}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *pbJobPut) GetValue() *pbValue {
@@ -11525,7 +11712,7 @@ type pbJobPutUnique struct {
 
 func (x *pbJobPutUnique) Reset() {
 	*x = pbJobPutUnique{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[120]
+	mi := &file_mcomp_mcomp_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11537,7 +11724,7 @@ func (x *pbJobPutUnique) String() string {
 func (*pbJobPutUnique) ProtoMessage() {}
 
 func (x *pbJobPutUnique) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[120]
+	mi := &file_mcomp_mcomp_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11550,7 +11737,7 @@ func (x *pbJobPutUnique) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobPutUnique.ProtoReflect.Descriptor instead.
 func (*pbJobPutUnique) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{120}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *pbJobPutUnique) GetValue() *pbValue {
@@ -11595,7 +11782,7 @@ type pbJobCancel struct {
 
 func (x *pbJobCancel) Reset() {
 	*x = pbJobCancel{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[121]
+	mi := &file_mcomp_mcomp_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11607,7 +11794,7 @@ func (x *pbJobCancel) String() string {
 func (*pbJobCancel) ProtoMessage() {}
 
 func (x *pbJobCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[121]
+	mi := &file_mcomp_mcomp_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11620,7 +11807,7 @@ func (x *pbJobCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobCancel.ProtoReflect.Descriptor instead.
 func (*pbJobCancel) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{121}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *pbJobCancel) GetJob() ispbJobCancel_Job {
@@ -11675,7 +11862,7 @@ type pbJobClear struct {
 
 func (x *pbJobClear) Reset() {
 	*x = pbJobClear{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[122]
+	mi := &file_mcomp_mcomp_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11687,7 +11874,7 @@ func (x *pbJobClear) String() string {
 func (*pbJobClear) ProtoMessage() {}
 
 func (x *pbJobClear) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[122]
+	mi := &file_mcomp_mcomp_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11700,7 +11887,7 @@ func (x *pbJobClear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobClear.ProtoReflect.Descriptor instead.
 func (*pbJobClear) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{122}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *pbJobClear) GetCursor() uint64 {
@@ -11723,7 +11910,7 @@ type pbJobTake struct {
 
 func (x *pbJobTake) Reset() {
 	*x = pbJobTake{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[123]
+	mi := &file_mcomp_mcomp_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11735,7 +11922,7 @@ func (x *pbJobTake) String() string {
 func (*pbJobTake) ProtoMessage() {}
 
 func (x *pbJobTake) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[123]
+	mi := &file_mcomp_mcomp_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11748,7 +11935,7 @@ func (x *pbJobTake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobTake.ProtoReflect.Descriptor instead.
 func (*pbJobTake) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{123}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *pbJobTake) GetLeaseMs() uint32 {
@@ -11777,7 +11964,7 @@ type pbJobKeep struct {
 
 func (x *pbJobKeep) Reset() {
 	*x = pbJobKeep{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[124]
+	mi := &file_mcomp_mcomp_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11789,7 +11976,7 @@ func (x *pbJobKeep) String() string {
 func (*pbJobKeep) ProtoMessage() {}
 
 func (x *pbJobKeep) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[124]
+	mi := &file_mcomp_mcomp_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11802,7 +11989,7 @@ func (x *pbJobKeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobKeep.ProtoReflect.Descriptor instead.
 func (*pbJobKeep) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{124}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *pbJobKeep) GetNumber() uint64 {
@@ -11836,7 +12023,7 @@ type pbJobDone struct {
 
 func (x *pbJobDone) Reset() {
 	*x = pbJobDone{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[125]
+	mi := &file_mcomp_mcomp_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11848,7 +12035,7 @@ func (x *pbJobDone) String() string {
 func (*pbJobDone) ProtoMessage() {}
 
 func (x *pbJobDone) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[125]
+	mi := &file_mcomp_mcomp_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11861,7 +12048,7 @@ func (x *pbJobDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobDone.ProtoReflect.Descriptor instead.
 func (*pbJobDone) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{125}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *pbJobDone) GetNumber() uint64 {
@@ -11894,7 +12081,7 @@ type pbJobRetry struct {
 
 func (x *pbJobRetry) Reset() {
 	*x = pbJobRetry{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[126]
+	mi := &file_mcomp_mcomp_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11906,7 +12093,7 @@ func (x *pbJobRetry) String() string {
 func (*pbJobRetry) ProtoMessage() {}
 
 func (x *pbJobRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[126]
+	mi := &file_mcomp_mcomp_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11919,7 +12106,7 @@ func (x *pbJobRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobRetry.ProtoReflect.Descriptor instead.
 func (*pbJobRetry) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{126}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *pbJobRetry) GetNumber() uint64 {
@@ -11966,7 +12153,7 @@ type pbLogAppend struct {
 
 func (x *pbLogAppend) Reset() {
 	*x = pbLogAppend{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[127]
+	mi := &file_mcomp_mcomp_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11978,7 +12165,7 @@ func (x *pbLogAppend) String() string {
 func (*pbLogAppend) ProtoMessage() {}
 
 func (x *pbLogAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[127]
+	mi := &file_mcomp_mcomp_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11991,7 +12178,7 @@ func (x *pbLogAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogAppend.ProtoReflect.Descriptor instead.
 func (*pbLogAppend) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{127}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *pbLogAppend) GetValue() *pbValue {
@@ -12017,7 +12204,7 @@ type pbStepResult struct {
 
 func (x *pbStepResult) Reset() {
 	*x = pbStepResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[128]
+	mi := &file_mcomp_mcomp_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12029,7 +12216,7 @@ func (x *pbStepResult) String() string {
 func (*pbStepResult) ProtoMessage() {}
 
 func (x *pbStepResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[128]
+	mi := &file_mcomp_mcomp_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12042,7 +12229,7 @@ func (x *pbStepResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStepResult.ProtoReflect.Descriptor instead.
 func (*pbStepResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{128}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *pbStepResult) GetFound() bool {
@@ -12113,7 +12300,7 @@ type pbAllowance struct {
 
 func (x *pbAllowance) Reset() {
 	*x = pbAllowance{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[129]
+	mi := &file_mcomp_mcomp_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12125,7 +12312,7 @@ func (x *pbAllowance) String() string {
 func (*pbAllowance) ProtoMessage() {}
 
 func (x *pbAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[129]
+	mi := &file_mcomp_mcomp_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12138,7 +12325,7 @@ func (x *pbAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbAllowance.ProtoReflect.Descriptor instead.
 func (*pbAllowance) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{129}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *pbAllowance) GetAllowed() bool {
@@ -12174,7 +12361,7 @@ type pbDictEntry struct {
 
 func (x *pbDictEntry) Reset() {
 	*x = pbDictEntry{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[130]
+	mi := &file_mcomp_mcomp_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12186,7 +12373,7 @@ func (x *pbDictEntry) String() string {
 func (*pbDictEntry) ProtoMessage() {}
 
 func (x *pbDictEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[130]
+	mi := &file_mcomp_mcomp_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12199,7 +12386,7 @@ func (x *pbDictEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictEntry.ProtoReflect.Descriptor instead.
 func (*pbDictEntry) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{130}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *pbDictEntry) GetKey() []byte {
@@ -12240,7 +12427,7 @@ type pbDictGet struct {
 
 func (x *pbDictGet) Reset() {
 	*x = pbDictGet{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[131]
+	mi := &file_mcomp_mcomp_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12252,7 +12439,7 @@ func (x *pbDictGet) String() string {
 func (*pbDictGet) ProtoMessage() {}
 
 func (x *pbDictGet) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[131]
+	mi := &file_mcomp_mcomp_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12265,7 +12452,7 @@ func (x *pbDictGet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGet.ProtoReflect.Descriptor instead.
 func (*pbDictGet) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{131}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *pbDictGet) GetPart() *pbPart {
@@ -12291,7 +12478,7 @@ type pbDictGetResult struct {
 
 func (x *pbDictGetResult) Reset() {
 	*x = pbDictGetResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[132]
+	mi := &file_mcomp_mcomp_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12303,7 +12490,7 @@ func (x *pbDictGetResult) String() string {
 func (*pbDictGetResult) ProtoMessage() {}
 
 func (x *pbDictGetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[132]
+	mi := &file_mcomp_mcomp_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12316,7 +12503,7 @@ func (x *pbDictGetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGetResult.ProtoReflect.Descriptor instead.
 func (*pbDictGetResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{132}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *pbDictGetResult) GetEntry() *pbDictEntry {
@@ -12340,7 +12527,7 @@ type pbDictScan struct {
 
 func (x *pbDictScan) Reset() {
 	*x = pbDictScan{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[133]
+	mi := &file_mcomp_mcomp_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12352,7 +12539,7 @@ func (x *pbDictScan) String() string {
 func (*pbDictScan) ProtoMessage() {}
 
 func (x *pbDictScan) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[133]
+	mi := &file_mcomp_mcomp_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12365,7 +12552,7 @@ func (x *pbDictScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictScan.ProtoReflect.Descriptor instead.
 func (*pbDictScan) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{133}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *pbDictScan) GetPart() *pbPart {
@@ -12406,7 +12593,7 @@ type pbDictScanResult struct {
 
 func (x *pbDictScanResult) Reset() {
 	*x = pbDictScanResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[134]
+	mi := &file_mcomp_mcomp_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12418,7 +12605,7 @@ func (x *pbDictScanResult) String() string {
 func (*pbDictScanResult) ProtoMessage() {}
 
 func (x *pbDictScanResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[134]
+	mi := &file_mcomp_mcomp_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12431,7 +12618,7 @@ func (x *pbDictScanResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictScanResult.ProtoReflect.Descriptor instead.
 func (*pbDictScanResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{134}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *pbDictScanResult) GetEntries() []*pbDictEntry {
@@ -12461,7 +12648,7 @@ type pbDictGetMany struct {
 
 func (x *pbDictGetMany) Reset() {
 	*x = pbDictGetMany{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[135]
+	mi := &file_mcomp_mcomp_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12473,7 +12660,7 @@ func (x *pbDictGetMany) String() string {
 func (*pbDictGetMany) ProtoMessage() {}
 
 func (x *pbDictGetMany) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[135]
+	mi := &file_mcomp_mcomp_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12486,7 +12673,7 @@ func (x *pbDictGetMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGetMany.ProtoReflect.Descriptor instead.
 func (*pbDictGetMany) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{135}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *pbDictGetMany) GetPart() *pbPart {
@@ -12512,7 +12699,7 @@ type pbDictGetManyResult struct {
 
 func (x *pbDictGetManyResult) Reset() {
 	*x = pbDictGetManyResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[136]
+	mi := &file_mcomp_mcomp_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12524,7 +12711,7 @@ func (x *pbDictGetManyResult) String() string {
 func (*pbDictGetManyResult) ProtoMessage() {}
 
 func (x *pbDictGetManyResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[136]
+	mi := &file_mcomp_mcomp_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12537,7 +12724,7 @@ func (x *pbDictGetManyResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGetManyResult.ProtoReflect.Descriptor instead.
 func (*pbDictGetManyResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{136}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *pbDictGetManyResult) GetEntries() []*pbDictEntry {
@@ -12558,7 +12745,7 @@ type pbDictPutMany struct {
 
 func (x *pbDictPutMany) Reset() {
 	*x = pbDictPutMany{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[137]
+	mi := &file_mcomp_mcomp_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12570,7 +12757,7 @@ func (x *pbDictPutMany) String() string {
 func (*pbDictPutMany) ProtoMessage() {}
 
 func (x *pbDictPutMany) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[137]
+	mi := &file_mcomp_mcomp_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12583,7 +12770,7 @@ func (x *pbDictPutMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictPutMany.ProtoReflect.Descriptor instead.
 func (*pbDictPutMany) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{137}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *pbDictPutMany) GetPart() *pbPart {
@@ -12617,7 +12804,7 @@ type pbDictItem struct {
 
 func (x *pbDictItem) Reset() {
 	*x = pbDictItem{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[138]
+	mi := &file_mcomp_mcomp_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12629,7 +12816,7 @@ func (x *pbDictItem) String() string {
 func (*pbDictItem) ProtoMessage() {}
 
 func (x *pbDictItem) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[138]
+	mi := &file_mcomp_mcomp_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12642,7 +12829,7 @@ func (x *pbDictItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictItem.ProtoReflect.Descriptor instead.
 func (*pbDictItem) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{138}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *pbDictItem) GetKey() []byte {
@@ -12669,7 +12856,7 @@ type pbDictRemoveMany struct {
 
 func (x *pbDictRemoveMany) Reset() {
 	*x = pbDictRemoveMany{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[139]
+	mi := &file_mcomp_mcomp_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12681,7 +12868,7 @@ func (x *pbDictRemoveMany) String() string {
 func (*pbDictRemoveMany) ProtoMessage() {}
 
 func (x *pbDictRemoveMany) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[139]
+	mi := &file_mcomp_mcomp_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12694,7 +12881,7 @@ func (x *pbDictRemoveMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictRemoveMany.ProtoReflect.Descriptor instead.
 func (*pbDictRemoveMany) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{139}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *pbDictRemoveMany) GetPart() *pbPart {
@@ -12724,7 +12911,7 @@ type pbDictBatchResult struct {
 
 func (x *pbDictBatchResult) Reset() {
 	*x = pbDictBatchResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[140]
+	mi := &file_mcomp_mcomp_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12736,7 +12923,7 @@ func (x *pbDictBatchResult) String() string {
 func (*pbDictBatchResult) ProtoMessage() {}
 
 func (x *pbDictBatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[140]
+	mi := &file_mcomp_mcomp_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12749,7 +12936,7 @@ func (x *pbDictBatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictBatchResult.ProtoReflect.Descriptor instead.
 func (*pbDictBatchResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{140}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *pbDictBatchResult) GetDone() uint32 {
@@ -12785,7 +12972,7 @@ type pbDictPeek struct {
 
 func (x *pbDictPeek) Reset() {
 	*x = pbDictPeek{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[141]
+	mi := &file_mcomp_mcomp_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12797,7 +12984,7 @@ func (x *pbDictPeek) String() string {
 func (*pbDictPeek) ProtoMessage() {}
 
 func (x *pbDictPeek) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[141]
+	mi := &file_mcomp_mcomp_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12810,7 +12997,7 @@ func (x *pbDictPeek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictPeek.ProtoReflect.Descriptor instead.
 func (*pbDictPeek) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{141}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *pbDictPeek) GetPart() *pbPart {
@@ -12854,7 +13041,7 @@ type pbTableFormat struct {
 
 func (x *pbTableFormat) Reset() {
 	*x = pbTableFormat{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[142]
+	mi := &file_mcomp_mcomp_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12866,7 +13053,7 @@ func (x *pbTableFormat) String() string {
 func (*pbTableFormat) ProtoMessage() {}
 
 func (x *pbTableFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[142]
+	mi := &file_mcomp_mcomp_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12879,7 +13066,7 @@ func (x *pbTableFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableFormat.ProtoReflect.Descriptor instead.
 func (*pbTableFormat) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *pbTableFormat) GetWidth() uint32 {
@@ -12963,7 +13150,7 @@ type pbTableOptions struct {
 
 func (x *pbTableOptions) Reset() {
 	*x = pbTableOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[143]
+	mi := &file_mcomp_mcomp_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12975,7 +13162,7 @@ func (x *pbTableOptions) String() string {
 func (*pbTableOptions) ProtoMessage() {}
 
 func (x *pbTableOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[143]
+	mi := &file_mcomp_mcomp_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12988,7 +13175,7 @@ func (x *pbTableOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableOptions.ProtoReflect.Descriptor instead.
 func (*pbTableOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{143}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *pbTableOptions) GetFormat() *pbTableFormat {
@@ -13017,7 +13204,7 @@ type pbTableIds struct {
 
 func (x *pbTableIds) Reset() {
 	*x = pbTableIds{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[144]
+	mi := &file_mcomp_mcomp_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13029,7 +13216,7 @@ func (x *pbTableIds) String() string {
 func (*pbTableIds) ProtoMessage() {}
 
 func (x *pbTableIds) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[144]
+	mi := &file_mcomp_mcomp_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13042,7 +13229,7 @@ func (x *pbTableIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableIds.ProtoReflect.Descriptor instead.
 func (*pbTableIds) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *pbTableIds) GetParts() []*pbPart {
@@ -13077,7 +13264,7 @@ type pbTableGather struct {
 
 func (x *pbTableGather) Reset() {
 	*x = pbTableGather{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[145]
+	mi := &file_mcomp_mcomp_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13089,7 +13276,7 @@ func (x *pbTableGather) String() string {
 func (*pbTableGather) ProtoMessage() {}
 
 func (x *pbTableGather) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[145]
+	mi := &file_mcomp_mcomp_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13102,7 +13289,7 @@ func (x *pbTableGather) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableGather.ProtoReflect.Descriptor instead.
 func (*pbTableGather) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{145}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *pbTableGather) GetIds() *pbTableIds {
@@ -13129,7 +13316,7 @@ type pbTableGatherResult struct {
 
 func (x *pbTableGatherResult) Reset() {
 	*x = pbTableGatherResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[146]
+	mi := &file_mcomp_mcomp_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13141,7 +13328,7 @@ func (x *pbTableGatherResult) String() string {
 func (*pbTableGatherResult) ProtoMessage() {}
 
 func (x *pbTableGatherResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[146]
+	mi := &file_mcomp_mcomp_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13154,7 +13341,7 @@ func (x *pbTableGatherResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableGatherResult.ProtoReflect.Descriptor instead.
 func (*pbTableGatherResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{146}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *pbTableGatherResult) GetRows() []byte {
@@ -13184,7 +13371,7 @@ type pbTableStep struct {
 
 func (x *pbTableStep) Reset() {
 	*x = pbTableStep{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[147]
+	mi := &file_mcomp_mcomp_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13196,7 +13383,7 @@ func (x *pbTableStep) String() string {
 func (*pbTableStep) ProtoMessage() {}
 
 func (x *pbTableStep) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[147]
+	mi := &file_mcomp_mcomp_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13209,7 +13396,7 @@ func (x *pbTableStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableStep.ProtoReflect.Descriptor instead.
 func (*pbTableStep) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{147}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *pbTableStep) GetId() *pbTransactionId {
@@ -13239,7 +13426,7 @@ type pbTableChange struct {
 
 func (x *pbTableChange) Reset() {
 	*x = pbTableChange{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[148]
+	mi := &file_mcomp_mcomp_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13251,7 +13438,7 @@ func (x *pbTableChange) String() string {
 func (*pbTableChange) ProtoMessage() {}
 
 func (x *pbTableChange) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[148]
+	mi := &file_mcomp_mcomp_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13264,7 +13451,7 @@ func (x *pbTableChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableChange.ProtoReflect.Descriptor instead.
 func (*pbTableChange) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *pbTableChange) GetIds() *pbTableIds {
@@ -13316,7 +13503,7 @@ type pbTableSlice struct {
 
 func (x *pbTableSlice) Reset() {
 	*x = pbTableSlice{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[149]
+	mi := &file_mcomp_mcomp_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13328,7 +13515,7 @@ func (x *pbTableSlice) String() string {
 func (*pbTableSlice) ProtoMessage() {}
 
 func (x *pbTableSlice) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[149]
+	mi := &file_mcomp_mcomp_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13341,7 +13528,7 @@ func (x *pbTableSlice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableSlice.ProtoReflect.Descriptor instead.
 func (*pbTableSlice) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{149}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *pbTableSlice) GetPart() *pbPart {
@@ -13385,7 +13572,7 @@ type pbTableSearch struct {
 
 func (x *pbTableSearch) Reset() {
 	*x = pbTableSearch{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[150]
+	mi := &file_mcomp_mcomp_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13397,7 +13584,7 @@ func (x *pbTableSearch) String() string {
 func (*pbTableSearch) ProtoMessage() {}
 
 func (x *pbTableSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[150]
+	mi := &file_mcomp_mcomp_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13410,7 +13597,7 @@ func (x *pbTableSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableSearch.ProtoReflect.Descriptor instead.
 func (*pbTableSearch) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{150}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *pbTableSearch) GetSlice() *pbTableSlice {
@@ -13452,7 +13639,7 @@ type pbTableSearchResult struct {
 
 func (x *pbTableSearchResult) Reset() {
 	*x = pbTableSearchResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[151]
+	mi := &file_mcomp_mcomp_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13464,7 +13651,7 @@ func (x *pbTableSearchResult) String() string {
 func (*pbTableSearchResult) ProtoMessage() {}
 
 func (x *pbTableSearchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[151]
+	mi := &file_mcomp_mcomp_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13477,7 +13664,7 @@ func (x *pbTableSearchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableSearchResult.ProtoReflect.Descriptor instead.
 func (*pbTableSearchResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{151}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *pbTableSearchResult) GetIds() []byte {
@@ -13510,7 +13697,7 @@ type pbTableScan struct {
 
 func (x *pbTableScan) Reset() {
 	*x = pbTableScan{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[152]
+	mi := &file_mcomp_mcomp_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13522,7 +13709,7 @@ func (x *pbTableScan) String() string {
 func (*pbTableScan) ProtoMessage() {}
 
 func (x *pbTableScan) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[152]
+	mi := &file_mcomp_mcomp_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13535,7 +13722,7 @@ func (x *pbTableScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableScan.ProtoReflect.Descriptor instead.
 func (*pbTableScan) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{152}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *pbTableScan) GetSlice() *pbTableSlice {
@@ -13555,7 +13742,7 @@ type pbTableScanResult struct {
 
 func (x *pbTableScanResult) Reset() {
 	*x = pbTableScanResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[153]
+	mi := &file_mcomp_mcomp_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13567,7 +13754,7 @@ func (x *pbTableScanResult) String() string {
 func (*pbTableScanResult) ProtoMessage() {}
 
 func (x *pbTableScanResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[153]
+	mi := &file_mcomp_mcomp_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13580,7 +13767,7 @@ func (x *pbTableScanResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableScanResult.ProtoReflect.Descriptor instead.
 func (*pbTableScanResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{153}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *pbTableScanResult) GetIds() []byte {
@@ -13615,7 +13802,7 @@ type pbJob struct {
 
 func (x *pbJob) Reset() {
 	*x = pbJob{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[154]
+	mi := &file_mcomp_mcomp_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13627,7 +13814,7 @@ func (x *pbJob) String() string {
 func (*pbJob) ProtoMessage() {}
 
 func (x *pbJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[154]
+	mi := &file_mcomp_mcomp_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13640,7 +13827,7 @@ func (x *pbJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJob.ProtoReflect.Descriptor instead.
 func (*pbJob) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{154}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *pbJob) GetNumber() uint64 {
@@ -13721,7 +13908,7 @@ type pbJobGet struct {
 
 func (x *pbJobGet) Reset() {
 	*x = pbJobGet{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[155]
+	mi := &file_mcomp_mcomp_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13733,7 +13920,7 @@ func (x *pbJobGet) String() string {
 func (*pbJobGet) ProtoMessage() {}
 
 func (x *pbJobGet) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[155]
+	mi := &file_mcomp_mcomp_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13746,7 +13933,7 @@ func (x *pbJobGet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobGet.ProtoReflect.Descriptor instead.
 func (*pbJobGet) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{155}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *pbJobGet) GetPart() *pbPart {
@@ -13806,7 +13993,7 @@ type pbJobGetResult struct {
 
 func (x *pbJobGetResult) Reset() {
 	*x = pbJobGetResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[156]
+	mi := &file_mcomp_mcomp_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13818,7 +14005,7 @@ func (x *pbJobGetResult) String() string {
 func (*pbJobGetResult) ProtoMessage() {}
 
 func (x *pbJobGetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[156]
+	mi := &file_mcomp_mcomp_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13831,7 +14018,7 @@ func (x *pbJobGetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobGetResult.ProtoReflect.Descriptor instead.
 func (*pbJobGetResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{156}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *pbJobGetResult) GetJob() *pbJob {
@@ -13854,7 +14041,7 @@ type pbJobWait struct {
 
 func (x *pbJobWait) Reset() {
 	*x = pbJobWait{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[157]
+	mi := &file_mcomp_mcomp_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13866,7 +14053,7 @@ func (x *pbJobWait) String() string {
 func (*pbJobWait) ProtoMessage() {}
 
 func (x *pbJobWait) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[157]
+	mi := &file_mcomp_mcomp_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13879,7 +14066,7 @@ func (x *pbJobWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobWait.ProtoReflect.Descriptor instead.
 func (*pbJobWait) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{157}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *pbJobWait) GetPart() *pbPart {
@@ -13912,7 +14099,7 @@ type pbJobWaitResult struct {
 
 func (x *pbJobWaitResult) Reset() {
 	*x = pbJobWaitResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[158]
+	mi := &file_mcomp_mcomp_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13924,7 +14111,7 @@ func (x *pbJobWaitResult) String() string {
 func (*pbJobWaitResult) ProtoMessage() {}
 
 func (x *pbJobWaitResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[158]
+	mi := &file_mcomp_mcomp_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13937,7 +14124,7 @@ func (x *pbJobWaitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobWaitResult.ProtoReflect.Descriptor instead.
 func (*pbJobWaitResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{158}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *pbJobWaitResult) GetReady() bool {
@@ -13958,7 +14145,7 @@ type pbJobSelect struct {
 
 func (x *pbJobSelect) Reset() {
 	*x = pbJobSelect{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[159]
+	mi := &file_mcomp_mcomp_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13970,7 +14157,7 @@ func (x *pbJobSelect) String() string {
 func (*pbJobSelect) ProtoMessage() {}
 
 func (x *pbJobSelect) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[159]
+	mi := &file_mcomp_mcomp_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13983,7 +14170,7 @@ func (x *pbJobSelect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobSelect.ProtoReflect.Descriptor instead.
 func (*pbJobSelect) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{159}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *pbJobSelect) GetParts() []*pbPart {
@@ -14012,7 +14199,7 @@ type pbJobSelectResult struct {
 
 func (x *pbJobSelectResult) Reset() {
 	*x = pbJobSelectResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[160]
+	mi := &file_mcomp_mcomp_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14024,7 +14211,7 @@ func (x *pbJobSelectResult) String() string {
 func (*pbJobSelectResult) ProtoMessage() {}
 
 func (x *pbJobSelectResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[160]
+	mi := &file_mcomp_mcomp_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14037,7 +14224,7 @@ func (x *pbJobSelectResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobSelectResult.ProtoReflect.Descriptor instead.
 func (*pbJobSelectResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{160}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *pbJobSelectResult) GetReady() bool {
@@ -14081,7 +14268,7 @@ type pbJobScan struct {
 
 func (x *pbJobScan) Reset() {
 	*x = pbJobScan{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[161]
+	mi := &file_mcomp_mcomp_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14093,7 +14280,7 @@ func (x *pbJobScan) String() string {
 func (*pbJobScan) ProtoMessage() {}
 
 func (x *pbJobScan) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[161]
+	mi := &file_mcomp_mcomp_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14106,7 +14293,7 @@ func (x *pbJobScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobScan.ProtoReflect.Descriptor instead.
 func (*pbJobScan) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{161}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *pbJobScan) GetPart() *pbPart {
@@ -14147,7 +14334,7 @@ type pbJobScanResult struct {
 
 func (x *pbJobScanResult) Reset() {
 	*x = pbJobScanResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[162]
+	mi := &file_mcomp_mcomp_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14159,7 +14346,7 @@ func (x *pbJobScanResult) String() string {
 func (*pbJobScanResult) ProtoMessage() {}
 
 func (x *pbJobScanResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[162]
+	mi := &file_mcomp_mcomp_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14172,7 +14359,7 @@ func (x *pbJobScanResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobScanResult.ProtoReflect.Descriptor instead.
 func (*pbJobScanResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{162}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *pbJobScanResult) GetJobs() []*pbJob {
@@ -14205,7 +14392,7 @@ type pbLogRead struct {
 
 func (x *pbLogRead) Reset() {
 	*x = pbLogRead{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[163]
+	mi := &file_mcomp_mcomp_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14217,7 +14404,7 @@ func (x *pbLogRead) String() string {
 func (*pbLogRead) ProtoMessage() {}
 
 func (x *pbLogRead) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[163]
+	mi := &file_mcomp_mcomp_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14230,7 +14417,7 @@ func (x *pbLogRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogRead.ProtoReflect.Descriptor instead.
 func (*pbLogRead) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{163}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *pbLogRead) GetPart() *pbPart {
@@ -14280,7 +14467,7 @@ type pbLogReadResult struct {
 
 func (x *pbLogReadResult) Reset() {
 	*x = pbLogReadResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[164]
+	mi := &file_mcomp_mcomp_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14292,7 +14479,7 @@ func (x *pbLogReadResult) String() string {
 func (*pbLogReadResult) ProtoMessage() {}
 
 func (x *pbLogReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[164]
+	mi := &file_mcomp_mcomp_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14305,7 +14492,7 @@ func (x *pbLogReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogReadResult.ProtoReflect.Descriptor instead.
 func (*pbLogReadResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{164}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *pbLogReadResult) GetEntries() []*pbLogEntry {
@@ -14340,7 +14527,7 @@ type pbLogEntry struct {
 
 func (x *pbLogEntry) Reset() {
 	*x = pbLogEntry{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[165]
+	mi := &file_mcomp_mcomp_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14352,7 +14539,7 @@ func (x *pbLogEntry) String() string {
 func (*pbLogEntry) ProtoMessage() {}
 
 func (x *pbLogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[165]
+	mi := &file_mcomp_mcomp_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14365,7 +14552,7 @@ func (x *pbLogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogEntry.ProtoReflect.Descriptor instead.
 func (*pbLogEntry) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{165}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *pbLogEntry) GetNumber() uint64 {
@@ -14393,7 +14580,7 @@ var file_mcomp_mcomp_proto protoreflect.FileDescriptor
 
 const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
-	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\xd4\x1a\n" +
+	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\x96\x1b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14414,7 +14601,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\frestore_lost\x18\x13 \x01(\v2\x16.mcomp.v1.RestoreBeginH\x00R\vrestoreLost\x124\n" +
 	"\n" +
 	"end_copies\x18\x14 \x01(\v2\x13.mcomp.v1.EndCopiesH\x00R\tendCopies\x12D\n" +
-	"\x10new_region_epoch\x18\x15 \x01(\v2\x18.mcomp.v1.NewRegionEpochH\x00R\x0enewRegionEpoch\x12-\n" +
+	"\x10new_region_epoch\x18\x15 \x01(\v2\x18.mcomp.v1.NewRegionEpochH\x00R\x0enewRegionEpoch\x12@\n" +
+	"\x0ecompare_copies\x18\x16 \x01(\v2\x17.mcomp.v1.CompareCopiesH\x00R\rcompareCopies\x12-\n" +
 	"\areclaim\x18U \x01(\v2\x11.mcomp.v1.ReclaimH\x00R\areclaim\x12:\n" +
 	"\fopen_session\x18\x18 \x01(\v2\x15.mcomp.v1.OpenSessionH\x00R\vopenSession\x12=\n" +
 	"\rclose_session\x18\x19 \x01(\v2\x16.mcomp.v1.CloseSessionH\x00R\fcloseSession\x12-\n" +
@@ -14473,7 +14661,7 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
 	"table_scan\x18] \x01(\v2\x13.mcomp.v1.TableScanH\x00R\ttableScan\x12;\n" +
 	"\fcreate_table\x18^ \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\vcreateTableB\x04\n" +
-	"\x02op\"\xab\x19\n" +
+	"\x02op\"\xf3\x19\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12(\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x10.mcomp.v1.StatusR\x06status\x12\x18\n" +
@@ -14496,7 +14684,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"restoreEnd\x12:\n" +
 	"\n" +
 	"end_copies\x18\x14 \x01(\v2\x19.mcomp.v1.EndCopiesResultH\x00R\tendCopies\x12J\n" +
-	"\x10new_region_epoch\x18\x15 \x01(\v2\x1e.mcomp.v1.NewRegionEpochResultH\x00R\x0enewRegionEpoch\x123\n" +
+	"\x10new_region_epoch\x18\x15 \x01(\v2\x1e.mcomp.v1.NewRegionEpochResultH\x00R\x0enewRegionEpoch\x12F\n" +
+	"\x0ecompare_copies\x18\x16 \x01(\v2\x1d.mcomp.v1.CompareCopiesResultH\x00R\rcompareCopies\x123\n" +
 	"\areclaim\x18U \x01(\v2\x17.mcomp.v1.ReclaimResultH\x00R\areclaim\x12@\n" +
 	"\fopen_session\x18\x18 \x01(\v2\x1b.mcomp.v1.OpenSessionResultH\x00R\vopenSession\x12C\n" +
 	"\rclose_session\x18\x19 \x01(\v2\x1c.mcomp.v1.CloseSessionResultH\x00R\fcloseSession\x12?\n" +
@@ -14867,7 +15056,17 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\tEndCopies\";\n" +
 	"\x0fEndCopiesResult\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x14\n" +
-	"\x05waits\x18\x02 \x01(\tR\x05waits\"v\n" +
+	"\x05waits\x18\x02 \x01(\tR\x05waits\"\x97\x01\n" +
+	"\rCompareCopies\x12\x16\n" +
+	"\x06ticket\x18\x01 \x01(\x06R\x06ticket\x120\n" +
+	"\x04keep\x18\x02 \x01(\x0e2\x1c.mcomp.v1.CompareCopies.KeepR\x04keep\"<\n" +
+	"\x04Keep\x12\x14\n" +
+	"\x10KEEP_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tKEEP_HOME\x10\x01\x12\x0f\n" +
+	"\vKEEP_SECOND\x10\x02\"T\n" +
+	"\x13CompareCopiesResult\x12\x16\n" +
+	"\x06ticket\x18\x01 \x01(\x06R\x06ticket\x12%\n" +
+	"\x0erepaired_bytes\x18\x02 \x01(\x04R\rrepairedBytes\"v\n" +
 	"\fRestoreBegin\x12\x1d\n" +
 	"\n" +
 	"restore_id\x18\x01 \x01(\x04R\trestoreId\x12\x12\n" +
@@ -15602,8 +15801,8 @@ func file_mcomp_mcomp_proto_rawDescGZIP() []byte {
 	return file_mcomp_mcomp_proto_rawDescData
 }
 
-var file_mcomp_mcomp_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_mcomp_mcomp_proto_msgTypes = make([]protoimpl.MessageInfo, 166)
+var file_mcomp_mcomp_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
+var file_mcomp_mcomp_proto_msgTypes = make([]protoimpl.MessageInfo, 168)
 var file_mcomp_mcomp_proto_goTypes = []any{
 	(pbStatus)(0),                    // 0: mcomp.v1.Status
 	(pbEndUse)(0),                    // 1: mcomp.v1.EndUse
@@ -15611,446 +15810,452 @@ var file_mcomp_mcomp_proto_goTypes = []any{
 	(pbRefusal)(0),                   // 3: mcomp.v1.Refusal
 	(pbJobPhase)(0),                  // 4: mcomp.v1.JobPhase
 	(pbRecover_Choice)(0),            // 5: mcomp.v1.Recover.Choice
-	(pbRestoreEnd_Phase)(0),          // 6: mcomp.v1.RestoreEnd.Phase
-	(pbTransactionResult_Outcome)(0), // 7: mcomp.v1.TransactionResult.Outcome
-	(pbTransactionResult_Reason)(0),  // 8: mcomp.v1.TransactionResult.Reason
-	(pbRowUpdate_Operation)(0),       // 9: mcomp.v1.RowUpdate.Operation
-	(pbReduce_Operation)(0),          // 10: mcomp.v1.Reduce.Operation
-	(pbTableFormat_IdType)(0),        // 11: mcomp.v1.TableFormat.IdType
-	(pbTableFormat_WeightType)(0),    // 12: mcomp.v1.TableFormat.WeightType
-	(pbTableFormat_Optimizer)(0),     // 13: mcomp.v1.TableFormat.Optimizer
-	(pbTableChange_Operation)(0),     // 14: mcomp.v1.TableChange.Operation
-	(*pbRequest)(nil),                // 15: mcomp.v1.Request
-	(*pbResponse)(nil),               // 16: mcomp.v1.Response
-	(*pbHello)(nil),                  // 17: mcomp.v1.Hello
-	(*pbHelloResult)(nil),            // 18: mcomp.v1.HelloResult
-	(*pbImpersonate)(nil),            // 19: mcomp.v1.Impersonate
-	(*pbImpersonateResult)(nil),      // 20: mcomp.v1.ImpersonateResult
-	(*pbNewRegionEpoch)(nil),         // 21: mcomp.v1.NewRegionEpoch
-	(*pbNewRegionEpochResult)(nil),   // 22: mcomp.v1.NewRegionEpochResult
-	(*pbLookUp)(nil),                 // 23: mcomp.v1.LookUp
-	(*pbLookUpResult)(nil),           // 24: mcomp.v1.LookUpResult
-	(*pbRegionKey)(nil),              // 25: mcomp.v1.RegionKey
-	(*pbCreateRegion)(nil),           // 26: mcomp.v1.CreateRegion
-	(*pbCreateRegionResult)(nil),     // 27: mcomp.v1.CreateRegionResult
-	(*pbGrowRegion)(nil),             // 28: mcomp.v1.GrowRegion
-	(*pbGrowRegionResult)(nil),       // 29: mcomp.v1.GrowRegionResult
-	(*pbDropRegion)(nil),             // 30: mcomp.v1.DropRegion
-	(*pbDropRegionResult)(nil),       // 31: mcomp.v1.DropRegionResult
-	(*pbCheckName)(nil),              // 32: mcomp.v1.CheckName
-	(*pbCheckNameResult)(nil),        // 33: mcomp.v1.CheckNameResult
-	(*pbQuotaQuery)(nil),             // 34: mcomp.v1.QuotaQuery
-	(*pbUserQuota)(nil),              // 35: mcomp.v1.UserQuota
-	(*pbQuotaResult)(nil),            // 36: mcomp.v1.QuotaResult
-	(*pbListRegions)(nil),            // 37: mcomp.v1.ListRegions
-	(*pbListedRegion)(nil),           // 38: mcomp.v1.ListedRegion
-	(*pbListRegionsResult)(nil),      // 39: mcomp.v1.ListRegionsResult
-	(*pbRead)(nil),                   // 40: mcomp.v1.Read
-	(*pbReadResult)(nil),             // 41: mcomp.v1.ReadResult
-	(*pbWrite)(nil),                  // 42: mcomp.v1.Write
-	(*pbWriteResult)(nil),            // 43: mcomp.v1.WriteResult
-	(*pbWriteShared)(nil),            // 44: mcomp.v1.WriteShared
-	(*pbFetchAdd)(nil),               // 45: mcomp.v1.FetchAdd
-	(*pbFetchAddResult)(nil),         // 46: mcomp.v1.FetchAddResult
-	(*pbCompareAndSwap)(nil),         // 47: mcomp.v1.CompareAndSwap
-	(*pbCompareAndSwapResult)(nil),   // 48: mcomp.v1.CompareAndSwapResult
-	(*pbMulti)(nil),                  // 49: mcomp.v1.Multi
-	(*pbMultiResult)(nil),            // 50: mcomp.v1.MultiResult
-	(*pbRows)(nil),                   // 51: mcomp.v1.Rows
-	(*pbStatusQuery)(nil),            // 52: mcomp.v1.StatusQuery
-	(*pbReclaim)(nil),                // 53: mcomp.v1.Reclaim
-	(*pbReclaimResult)(nil),          // 54: mcomp.v1.ReclaimResult
-	(*pbClientsQuery)(nil),           // 55: mcomp.v1.ClientsQuery
-	(*pbClientsResult)(nil),          // 56: mcomp.v1.ClientsResult
-	(*pbConnectedClient)(nil),        // 57: mcomp.v1.ConnectedClient
-	(*pbTraffic)(nil),                // 58: mcomp.v1.Traffic
-	(*pbEndClients)(nil),             // 59: mcomp.v1.EndClients
-	(*pbEndClientsResult)(nil),       // 60: mcomp.v1.EndClientsResult
-	(*pbWrongNode)(nil),              // 61: mcomp.v1.WrongNode
-	(*pbRecover)(nil),                // 62: mcomp.v1.Recover
-	(*pbJournalMark)(nil),            // 63: mcomp.v1.JournalMark
-	(*pbRecoverResult)(nil),          // 64: mcomp.v1.RecoverResult
-	(*pbEndCopies)(nil),              // 65: mcomp.v1.EndCopies
-	(*pbEndCopiesResult)(nil),        // 66: mcomp.v1.EndCopiesResult
-	(*pbRestoreBegin)(nil),           // 67: mcomp.v1.RestoreBegin
-	(*pbRestoreBeginResult)(nil),     // 68: mcomp.v1.RestoreBeginResult
-	(*pbRestoreData)(nil),            // 69: mcomp.v1.RestoreData
-	(*pbRestoreDataResult)(nil),      // 70: mcomp.v1.RestoreDataResult
-	(*pbRestoreEnd)(nil),             // 71: mcomp.v1.RestoreEnd
-	(*pbRestoreEndResult)(nil),       // 72: mcomp.v1.RestoreEndResult
-	(*pbOpenSession)(nil),            // 73: mcomp.v1.OpenSession
-	(*pbOpenSessionResult)(nil),      // 74: mcomp.v1.OpenSessionResult
-	(*pbCloseSession)(nil),           // 75: mcomp.v1.CloseSession
-	(*pbCloseSessionResult)(nil),     // 76: mcomp.v1.CloseSessionResult
-	(*pbTransactionId)(nil),          // 77: mcomp.v1.TransactionId
-	(*pbParticipant)(nil),            // 78: mcomp.v1.Participant
-	(*pbCompare)(nil),                // 79: mcomp.v1.Compare
-	(*pbItems)(nil),                  // 80: mcomp.v1.Items
-	(*pbExecute)(nil),                // 81: mcomp.v1.Execute
-	(*pbPrepare)(nil),                // 82: mcomp.v1.Prepare
-	(*pbDecide)(nil),                 // 83: mcomp.v1.Decide
-	(*pbResolve)(nil),                // 84: mcomp.v1.Resolve
-	(*pbTransactionResult)(nil),      // 85: mcomp.v1.TransactionResult
-	(*pbUpdate)(nil),                 // 86: mcomp.v1.Update
-	(*pbRowUpdate)(nil),              // 87: mcomp.v1.RowUpdate
-	(*pbReduce)(nil),                 // 88: mcomp.v1.Reduce
-	(*pbReduceResult)(nil),           // 89: mcomp.v1.ReduceResult
-	(*pbListTransactions)(nil),       // 90: mcomp.v1.ListTransactions
-	(*pbPreparedTransaction)(nil),    // 91: mcomp.v1.PreparedTransaction
-	(*pbListTransactionsResult)(nil), // 92: mcomp.v1.ListTransactionsResult
-	(*pbMapQuery)(nil),               // 93: mcomp.v1.MapQuery
-	(*pbMapResult)(nil),              // 94: mcomp.v1.MapResult
-	(*pbWatch)(nil),                  // 95: mcomp.v1.Watch
-	(*pbWatchResult)(nil),            // 96: mcomp.v1.WatchResult
-	(*pbWatchedPage)(nil),            // 97: mcomp.v1.WatchedPage
-	(*pbStatsQuery)(nil),             // 98: mcomp.v1.StatsQuery
-	(*pbStatsResult)(nil),            // 99: mcomp.v1.StatsResult
-	(*pbOperationStats)(nil),         // 100: mcomp.v1.OperationStats
-	(*pbDiagnose)(nil),               // 101: mcomp.v1.Diagnose
-	(*pbDiagnoseResult)(nil),         // 102: mcomp.v1.DiagnoseResult
-	(*pbPeerState)(nil),              // 103: mcomp.v1.PeerState
-	(*pbTake)(nil),                   // 104: mcomp.v1.Take
-	(*pbTakeResult)(nil),             // 105: mcomp.v1.TakeResult
-	(*pbRelease)(nil),                // 106: mcomp.v1.Release
-	(*pbReleaseResult)(nil),          // 107: mcomp.v1.ReleaseResult
-	(*pbKeepOwner)(nil),              // 108: mcomp.v1.KeepOwner
-	(*pbKeepOwnerResult)(nil),        // 109: mcomp.v1.KeepOwnerResult
-	(*pbHolders)(nil),                // 110: mcomp.v1.Holders
-	(*pbHoldersResult)(nil),          // 111: mcomp.v1.HoldersResult
-	(*pbWaiter)(nil),                 // 112: mcomp.v1.Waiter
-	(*pbHolder)(nil),                 // 113: mcomp.v1.Holder
-	(*pbPart)(nil),                   // 114: mcomp.v1.Part
-	(*pbValue)(nil),                  // 115: mcomp.v1.Value
-	(*pbOpenPart)(nil),               // 116: mcomp.v1.OpenPart
-	(*pbMaintenance)(nil),            // 117: mcomp.v1.Maintenance
-	(*pbMaintenanceResult)(nil),      // 118: mcomp.v1.MaintenanceResult
-	(*pbDictOptions)(nil),            // 119: mcomp.v1.DictOptions
-	(*pbJobOptions)(nil),             // 120: mcomp.v1.JobOptions
-	(*pbLogOptions)(nil),             // 121: mcomp.v1.LogOptions
-	(*pbOpenPartResult)(nil),         // 122: mcomp.v1.OpenPartResult
-	(*pbDictState)(nil),              // 123: mcomp.v1.DictState
-	(*pbJobState)(nil),               // 124: mcomp.v1.JobState
-	(*pbLogState)(nil),               // 125: mcomp.v1.LogState
-	(*pbStep)(nil),                   // 126: mcomp.v1.Step
-	(*pbDictPut)(nil),                // 127: mcomp.v1.DictPut
-	(*pbDictRemove)(nil),             // 128: mcomp.v1.DictRemove
-	(*pbDictAdd)(nil),                // 129: mcomp.v1.DictAdd
-	(*pbDictAllow)(nil),              // 130: mcomp.v1.DictAllow
-	(*pbDictRenew)(nil),              // 131: mcomp.v1.DictRenew
-	(*pbDictCheck)(nil),              // 132: mcomp.v1.DictCheck
-	(*pbDictClear)(nil),              // 133: mcomp.v1.DictClear
-	(*pbJobPut)(nil),                 // 134: mcomp.v1.JobPut
-	(*pbJobPutUnique)(nil),           // 135: mcomp.v1.JobPutUnique
-	(*pbJobCancel)(nil),              // 136: mcomp.v1.JobCancel
-	(*pbJobClear)(nil),               // 137: mcomp.v1.JobClear
-	(*pbJobTake)(nil),                // 138: mcomp.v1.JobTake
-	(*pbJobKeep)(nil),                // 139: mcomp.v1.JobKeep
-	(*pbJobDone)(nil),                // 140: mcomp.v1.JobDone
-	(*pbJobRetry)(nil),               // 141: mcomp.v1.JobRetry
-	(*pbLogAppend)(nil),              // 142: mcomp.v1.LogAppend
-	(*pbStepResult)(nil),             // 143: mcomp.v1.StepResult
-	(*pbAllowance)(nil),              // 144: mcomp.v1.Allowance
-	(*pbDictEntry)(nil),              // 145: mcomp.v1.DictEntry
-	(*pbDictGet)(nil),                // 146: mcomp.v1.DictGet
-	(*pbDictGetResult)(nil),          // 147: mcomp.v1.DictGetResult
-	(*pbDictScan)(nil),               // 148: mcomp.v1.DictScan
-	(*pbDictScanResult)(nil),         // 149: mcomp.v1.DictScanResult
-	(*pbDictGetMany)(nil),            // 150: mcomp.v1.DictGetMany
-	(*pbDictGetManyResult)(nil),      // 151: mcomp.v1.DictGetManyResult
-	(*pbDictPutMany)(nil),            // 152: mcomp.v1.DictPutMany
-	(*pbDictItem)(nil),               // 153: mcomp.v1.DictItem
-	(*pbDictRemoveMany)(nil),         // 154: mcomp.v1.DictRemoveMany
-	(*pbDictBatchResult)(nil),        // 155: mcomp.v1.DictBatchResult
-	(*pbDictPeek)(nil),               // 156: mcomp.v1.DictPeek
-	(*pbTableFormat)(nil),            // 157: mcomp.v1.TableFormat
-	(*pbTableOptions)(nil),           // 158: mcomp.v1.TableOptions
-	(*pbTableIds)(nil),               // 159: mcomp.v1.TableIds
-	(*pbTableGather)(nil),            // 160: mcomp.v1.TableGather
-	(*pbTableGatherResult)(nil),      // 161: mcomp.v1.TableGatherResult
-	(*pbTableStep)(nil),              // 162: mcomp.v1.TableStep
-	(*pbTableChange)(nil),            // 163: mcomp.v1.TableChange
-	(*pbTableSlice)(nil),             // 164: mcomp.v1.TableSlice
-	(*pbTableSearch)(nil),            // 165: mcomp.v1.TableSearch
-	(*pbTableSearchResult)(nil),      // 166: mcomp.v1.TableSearchResult
-	(*pbTableScan)(nil),              // 167: mcomp.v1.TableScan
-	(*pbTableScanResult)(nil),        // 168: mcomp.v1.TableScanResult
-	(*pbJob)(nil),                    // 169: mcomp.v1.Job
-	(*pbJobGet)(nil),                 // 170: mcomp.v1.JobGet
-	(*pbJobGetResult)(nil),           // 171: mcomp.v1.JobGetResult
-	(*pbJobWait)(nil),                // 172: mcomp.v1.JobWait
-	(*pbJobWaitResult)(nil),          // 173: mcomp.v1.JobWaitResult
-	(*pbJobSelect)(nil),              // 174: mcomp.v1.JobSelect
-	(*pbJobSelectResult)(nil),        // 175: mcomp.v1.JobSelectResult
-	(*pbJobScan)(nil),                // 176: mcomp.v1.JobScan
-	(*pbJobScanResult)(nil),          // 177: mcomp.v1.JobScanResult
-	(*pbLogRead)(nil),                // 178: mcomp.v1.LogRead
-	(*pbLogReadResult)(nil),          // 179: mcomp.v1.LogReadResult
-	(*pbLogEntry)(nil),               // 180: mcomp.v1.LogEntry
-	(pbReasonCode)(0),                // 181: mcomp.v1.ReasonCode
-	(*pbStatusResult)(nil),           // 182: mcomp.v1.StatusResult
-	(pbMigrationMode)(0),             // 183: mcomp.v1.MigrationMode
-	(pbRestoreState)(0),              // 184: mcomp.v1.RestoreState
-	(*pbOperationCount)(nil),         // 185: mcomp.v1.OperationCount
+	(pbCompareCopies_Keep)(0),        // 6: mcomp.v1.CompareCopies.Keep
+	(pbRestoreEnd_Phase)(0),          // 7: mcomp.v1.RestoreEnd.Phase
+	(pbTransactionResult_Outcome)(0), // 8: mcomp.v1.TransactionResult.Outcome
+	(pbTransactionResult_Reason)(0),  // 9: mcomp.v1.TransactionResult.Reason
+	(pbRowUpdate_Operation)(0),       // 10: mcomp.v1.RowUpdate.Operation
+	(pbReduce_Operation)(0),          // 11: mcomp.v1.Reduce.Operation
+	(pbTableFormat_IdType)(0),        // 12: mcomp.v1.TableFormat.IdType
+	(pbTableFormat_WeightType)(0),    // 13: mcomp.v1.TableFormat.WeightType
+	(pbTableFormat_Optimizer)(0),     // 14: mcomp.v1.TableFormat.Optimizer
+	(pbTableChange_Operation)(0),     // 15: mcomp.v1.TableChange.Operation
+	(*pbRequest)(nil),                // 16: mcomp.v1.Request
+	(*pbResponse)(nil),               // 17: mcomp.v1.Response
+	(*pbHello)(nil),                  // 18: mcomp.v1.Hello
+	(*pbHelloResult)(nil),            // 19: mcomp.v1.HelloResult
+	(*pbImpersonate)(nil),            // 20: mcomp.v1.Impersonate
+	(*pbImpersonateResult)(nil),      // 21: mcomp.v1.ImpersonateResult
+	(*pbNewRegionEpoch)(nil),         // 22: mcomp.v1.NewRegionEpoch
+	(*pbNewRegionEpochResult)(nil),   // 23: mcomp.v1.NewRegionEpochResult
+	(*pbLookUp)(nil),                 // 24: mcomp.v1.LookUp
+	(*pbLookUpResult)(nil),           // 25: mcomp.v1.LookUpResult
+	(*pbRegionKey)(nil),              // 26: mcomp.v1.RegionKey
+	(*pbCreateRegion)(nil),           // 27: mcomp.v1.CreateRegion
+	(*pbCreateRegionResult)(nil),     // 28: mcomp.v1.CreateRegionResult
+	(*pbGrowRegion)(nil),             // 29: mcomp.v1.GrowRegion
+	(*pbGrowRegionResult)(nil),       // 30: mcomp.v1.GrowRegionResult
+	(*pbDropRegion)(nil),             // 31: mcomp.v1.DropRegion
+	(*pbDropRegionResult)(nil),       // 32: mcomp.v1.DropRegionResult
+	(*pbCheckName)(nil),              // 33: mcomp.v1.CheckName
+	(*pbCheckNameResult)(nil),        // 34: mcomp.v1.CheckNameResult
+	(*pbQuotaQuery)(nil),             // 35: mcomp.v1.QuotaQuery
+	(*pbUserQuota)(nil),              // 36: mcomp.v1.UserQuota
+	(*pbQuotaResult)(nil),            // 37: mcomp.v1.QuotaResult
+	(*pbListRegions)(nil),            // 38: mcomp.v1.ListRegions
+	(*pbListedRegion)(nil),           // 39: mcomp.v1.ListedRegion
+	(*pbListRegionsResult)(nil),      // 40: mcomp.v1.ListRegionsResult
+	(*pbRead)(nil),                   // 41: mcomp.v1.Read
+	(*pbReadResult)(nil),             // 42: mcomp.v1.ReadResult
+	(*pbWrite)(nil),                  // 43: mcomp.v1.Write
+	(*pbWriteResult)(nil),            // 44: mcomp.v1.WriteResult
+	(*pbWriteShared)(nil),            // 45: mcomp.v1.WriteShared
+	(*pbFetchAdd)(nil),               // 46: mcomp.v1.FetchAdd
+	(*pbFetchAddResult)(nil),         // 47: mcomp.v1.FetchAddResult
+	(*pbCompareAndSwap)(nil),         // 48: mcomp.v1.CompareAndSwap
+	(*pbCompareAndSwapResult)(nil),   // 49: mcomp.v1.CompareAndSwapResult
+	(*pbMulti)(nil),                  // 50: mcomp.v1.Multi
+	(*pbMultiResult)(nil),            // 51: mcomp.v1.MultiResult
+	(*pbRows)(nil),                   // 52: mcomp.v1.Rows
+	(*pbStatusQuery)(nil),            // 53: mcomp.v1.StatusQuery
+	(*pbReclaim)(nil),                // 54: mcomp.v1.Reclaim
+	(*pbReclaimResult)(nil),          // 55: mcomp.v1.ReclaimResult
+	(*pbClientsQuery)(nil),           // 56: mcomp.v1.ClientsQuery
+	(*pbClientsResult)(nil),          // 57: mcomp.v1.ClientsResult
+	(*pbConnectedClient)(nil),        // 58: mcomp.v1.ConnectedClient
+	(*pbTraffic)(nil),                // 59: mcomp.v1.Traffic
+	(*pbEndClients)(nil),             // 60: mcomp.v1.EndClients
+	(*pbEndClientsResult)(nil),       // 61: mcomp.v1.EndClientsResult
+	(*pbWrongNode)(nil),              // 62: mcomp.v1.WrongNode
+	(*pbRecover)(nil),                // 63: mcomp.v1.Recover
+	(*pbJournalMark)(nil),            // 64: mcomp.v1.JournalMark
+	(*pbRecoverResult)(nil),          // 65: mcomp.v1.RecoverResult
+	(*pbEndCopies)(nil),              // 66: mcomp.v1.EndCopies
+	(*pbEndCopiesResult)(nil),        // 67: mcomp.v1.EndCopiesResult
+	(*pbCompareCopies)(nil),          // 68: mcomp.v1.CompareCopies
+	(*pbCompareCopiesResult)(nil),    // 69: mcomp.v1.CompareCopiesResult
+	(*pbRestoreBegin)(nil),           // 70: mcomp.v1.RestoreBegin
+	(*pbRestoreBeginResult)(nil),     // 71: mcomp.v1.RestoreBeginResult
+	(*pbRestoreData)(nil),            // 72: mcomp.v1.RestoreData
+	(*pbRestoreDataResult)(nil),      // 73: mcomp.v1.RestoreDataResult
+	(*pbRestoreEnd)(nil),             // 74: mcomp.v1.RestoreEnd
+	(*pbRestoreEndResult)(nil),       // 75: mcomp.v1.RestoreEndResult
+	(*pbOpenSession)(nil),            // 76: mcomp.v1.OpenSession
+	(*pbOpenSessionResult)(nil),      // 77: mcomp.v1.OpenSessionResult
+	(*pbCloseSession)(nil),           // 78: mcomp.v1.CloseSession
+	(*pbCloseSessionResult)(nil),     // 79: mcomp.v1.CloseSessionResult
+	(*pbTransactionId)(nil),          // 80: mcomp.v1.TransactionId
+	(*pbParticipant)(nil),            // 81: mcomp.v1.Participant
+	(*pbCompare)(nil),                // 82: mcomp.v1.Compare
+	(*pbItems)(nil),                  // 83: mcomp.v1.Items
+	(*pbExecute)(nil),                // 84: mcomp.v1.Execute
+	(*pbPrepare)(nil),                // 85: mcomp.v1.Prepare
+	(*pbDecide)(nil),                 // 86: mcomp.v1.Decide
+	(*pbResolve)(nil),                // 87: mcomp.v1.Resolve
+	(*pbTransactionResult)(nil),      // 88: mcomp.v1.TransactionResult
+	(*pbUpdate)(nil),                 // 89: mcomp.v1.Update
+	(*pbRowUpdate)(nil),              // 90: mcomp.v1.RowUpdate
+	(*pbReduce)(nil),                 // 91: mcomp.v1.Reduce
+	(*pbReduceResult)(nil),           // 92: mcomp.v1.ReduceResult
+	(*pbListTransactions)(nil),       // 93: mcomp.v1.ListTransactions
+	(*pbPreparedTransaction)(nil),    // 94: mcomp.v1.PreparedTransaction
+	(*pbListTransactionsResult)(nil), // 95: mcomp.v1.ListTransactionsResult
+	(*pbMapQuery)(nil),               // 96: mcomp.v1.MapQuery
+	(*pbMapResult)(nil),              // 97: mcomp.v1.MapResult
+	(*pbWatch)(nil),                  // 98: mcomp.v1.Watch
+	(*pbWatchResult)(nil),            // 99: mcomp.v1.WatchResult
+	(*pbWatchedPage)(nil),            // 100: mcomp.v1.WatchedPage
+	(*pbStatsQuery)(nil),             // 101: mcomp.v1.StatsQuery
+	(*pbStatsResult)(nil),            // 102: mcomp.v1.StatsResult
+	(*pbOperationStats)(nil),         // 103: mcomp.v1.OperationStats
+	(*pbDiagnose)(nil),               // 104: mcomp.v1.Diagnose
+	(*pbDiagnoseResult)(nil),         // 105: mcomp.v1.DiagnoseResult
+	(*pbPeerState)(nil),              // 106: mcomp.v1.PeerState
+	(*pbTake)(nil),                   // 107: mcomp.v1.Take
+	(*pbTakeResult)(nil),             // 108: mcomp.v1.TakeResult
+	(*pbRelease)(nil),                // 109: mcomp.v1.Release
+	(*pbReleaseResult)(nil),          // 110: mcomp.v1.ReleaseResult
+	(*pbKeepOwner)(nil),              // 111: mcomp.v1.KeepOwner
+	(*pbKeepOwnerResult)(nil),        // 112: mcomp.v1.KeepOwnerResult
+	(*pbHolders)(nil),                // 113: mcomp.v1.Holders
+	(*pbHoldersResult)(nil),          // 114: mcomp.v1.HoldersResult
+	(*pbWaiter)(nil),                 // 115: mcomp.v1.Waiter
+	(*pbHolder)(nil),                 // 116: mcomp.v1.Holder
+	(*pbPart)(nil),                   // 117: mcomp.v1.Part
+	(*pbValue)(nil),                  // 118: mcomp.v1.Value
+	(*pbOpenPart)(nil),               // 119: mcomp.v1.OpenPart
+	(*pbMaintenance)(nil),            // 120: mcomp.v1.Maintenance
+	(*pbMaintenanceResult)(nil),      // 121: mcomp.v1.MaintenanceResult
+	(*pbDictOptions)(nil),            // 122: mcomp.v1.DictOptions
+	(*pbJobOptions)(nil),             // 123: mcomp.v1.JobOptions
+	(*pbLogOptions)(nil),             // 124: mcomp.v1.LogOptions
+	(*pbOpenPartResult)(nil),         // 125: mcomp.v1.OpenPartResult
+	(*pbDictState)(nil),              // 126: mcomp.v1.DictState
+	(*pbJobState)(nil),               // 127: mcomp.v1.JobState
+	(*pbLogState)(nil),               // 128: mcomp.v1.LogState
+	(*pbStep)(nil),                   // 129: mcomp.v1.Step
+	(*pbDictPut)(nil),                // 130: mcomp.v1.DictPut
+	(*pbDictRemove)(nil),             // 131: mcomp.v1.DictRemove
+	(*pbDictAdd)(nil),                // 132: mcomp.v1.DictAdd
+	(*pbDictAllow)(nil),              // 133: mcomp.v1.DictAllow
+	(*pbDictRenew)(nil),              // 134: mcomp.v1.DictRenew
+	(*pbDictCheck)(nil),              // 135: mcomp.v1.DictCheck
+	(*pbDictClear)(nil),              // 136: mcomp.v1.DictClear
+	(*pbJobPut)(nil),                 // 137: mcomp.v1.JobPut
+	(*pbJobPutUnique)(nil),           // 138: mcomp.v1.JobPutUnique
+	(*pbJobCancel)(nil),              // 139: mcomp.v1.JobCancel
+	(*pbJobClear)(nil),               // 140: mcomp.v1.JobClear
+	(*pbJobTake)(nil),                // 141: mcomp.v1.JobTake
+	(*pbJobKeep)(nil),                // 142: mcomp.v1.JobKeep
+	(*pbJobDone)(nil),                // 143: mcomp.v1.JobDone
+	(*pbJobRetry)(nil),               // 144: mcomp.v1.JobRetry
+	(*pbLogAppend)(nil),              // 145: mcomp.v1.LogAppend
+	(*pbStepResult)(nil),             // 146: mcomp.v1.StepResult
+	(*pbAllowance)(nil),              // 147: mcomp.v1.Allowance
+	(*pbDictEntry)(nil),              // 148: mcomp.v1.DictEntry
+	(*pbDictGet)(nil),                // 149: mcomp.v1.DictGet
+	(*pbDictGetResult)(nil),          // 150: mcomp.v1.DictGetResult
+	(*pbDictScan)(nil),               // 151: mcomp.v1.DictScan
+	(*pbDictScanResult)(nil),         // 152: mcomp.v1.DictScanResult
+	(*pbDictGetMany)(nil),            // 153: mcomp.v1.DictGetMany
+	(*pbDictGetManyResult)(nil),      // 154: mcomp.v1.DictGetManyResult
+	(*pbDictPutMany)(nil),            // 155: mcomp.v1.DictPutMany
+	(*pbDictItem)(nil),               // 156: mcomp.v1.DictItem
+	(*pbDictRemoveMany)(nil),         // 157: mcomp.v1.DictRemoveMany
+	(*pbDictBatchResult)(nil),        // 158: mcomp.v1.DictBatchResult
+	(*pbDictPeek)(nil),               // 159: mcomp.v1.DictPeek
+	(*pbTableFormat)(nil),            // 160: mcomp.v1.TableFormat
+	(*pbTableOptions)(nil),           // 161: mcomp.v1.TableOptions
+	(*pbTableIds)(nil),               // 162: mcomp.v1.TableIds
+	(*pbTableGather)(nil),            // 163: mcomp.v1.TableGather
+	(*pbTableGatherResult)(nil),      // 164: mcomp.v1.TableGatherResult
+	(*pbTableStep)(nil),              // 165: mcomp.v1.TableStep
+	(*pbTableChange)(nil),            // 166: mcomp.v1.TableChange
+	(*pbTableSlice)(nil),             // 167: mcomp.v1.TableSlice
+	(*pbTableSearch)(nil),            // 168: mcomp.v1.TableSearch
+	(*pbTableSearchResult)(nil),      // 169: mcomp.v1.TableSearchResult
+	(*pbTableScan)(nil),              // 170: mcomp.v1.TableScan
+	(*pbTableScanResult)(nil),        // 171: mcomp.v1.TableScanResult
+	(*pbJob)(nil),                    // 172: mcomp.v1.Job
+	(*pbJobGet)(nil),                 // 173: mcomp.v1.JobGet
+	(*pbJobGetResult)(nil),           // 174: mcomp.v1.JobGetResult
+	(*pbJobWait)(nil),                // 175: mcomp.v1.JobWait
+	(*pbJobWaitResult)(nil),          // 176: mcomp.v1.JobWaitResult
+	(*pbJobSelect)(nil),              // 177: mcomp.v1.JobSelect
+	(*pbJobSelectResult)(nil),        // 178: mcomp.v1.JobSelectResult
+	(*pbJobScan)(nil),                // 179: mcomp.v1.JobScan
+	(*pbJobScanResult)(nil),          // 180: mcomp.v1.JobScanResult
+	(*pbLogRead)(nil),                // 181: mcomp.v1.LogRead
+	(*pbLogReadResult)(nil),          // 182: mcomp.v1.LogReadResult
+	(*pbLogEntry)(nil),               // 183: mcomp.v1.LogEntry
+	(pbReasonCode)(0),                // 184: mcomp.v1.ReasonCode
+	(*pbStatusResult)(nil),           // 185: mcomp.v1.StatusResult
+	(pbMigrationMode)(0),             // 186: mcomp.v1.MigrationMode
+	(pbRestoreState)(0),              // 187: mcomp.v1.RestoreState
+	(*pbOperationCount)(nil),         // 188: mcomp.v1.OperationCount
 }
 var file_mcomp_mcomp_proto_depIdxs = []int32{
-	17,  // 0: mcomp.v1.Request.hello:type_name -> mcomp.v1.Hello
-	40,  // 1: mcomp.v1.Request.read:type_name -> mcomp.v1.Read
-	42,  // 2: mcomp.v1.Request.write:type_name -> mcomp.v1.Write
-	45,  // 3: mcomp.v1.Request.fetch_add:type_name -> mcomp.v1.FetchAdd
-	47,  // 4: mcomp.v1.Request.compare_and_swap:type_name -> mcomp.v1.CompareAndSwap
-	49,  // 5: mcomp.v1.Request.multi:type_name -> mcomp.v1.Multi
-	52,  // 6: mcomp.v1.Request.status:type_name -> mcomp.v1.StatusQuery
-	67,  // 7: mcomp.v1.Request.restore_begin:type_name -> mcomp.v1.RestoreBegin
-	69,  // 8: mcomp.v1.Request.restore_data:type_name -> mcomp.v1.RestoreData
-	71,  // 9: mcomp.v1.Request.restore_end:type_name -> mcomp.v1.RestoreEnd
-	67,  // 10: mcomp.v1.Request.restore_lost:type_name -> mcomp.v1.RestoreBegin
-	65,  // 11: mcomp.v1.Request.end_copies:type_name -> mcomp.v1.EndCopies
-	21,  // 12: mcomp.v1.Request.new_region_epoch:type_name -> mcomp.v1.NewRegionEpoch
-	53,  // 13: mcomp.v1.Request.reclaim:type_name -> mcomp.v1.Reclaim
-	73,  // 14: mcomp.v1.Request.open_session:type_name -> mcomp.v1.OpenSession
-	75,  // 15: mcomp.v1.Request.close_session:type_name -> mcomp.v1.CloseSession
-	81,  // 16: mcomp.v1.Request.execute:type_name -> mcomp.v1.Execute
-	82,  // 17: mcomp.v1.Request.prepare:type_name -> mcomp.v1.Prepare
-	83,  // 18: mcomp.v1.Request.decide:type_name -> mcomp.v1.Decide
-	84,  // 19: mcomp.v1.Request.resolve:type_name -> mcomp.v1.Resolve
-	90,  // 20: mcomp.v1.Request.list_transactions:type_name -> mcomp.v1.ListTransactions
-	93,  // 21: mcomp.v1.Request.map:type_name -> mcomp.v1.MapQuery
-	95,  // 22: mcomp.v1.Request.watch:type_name -> mcomp.v1.Watch
-	98,  // 23: mcomp.v1.Request.stats:type_name -> mcomp.v1.StatsQuery
-	101, // 24: mcomp.v1.Request.diagnose:type_name -> mcomp.v1.Diagnose
-	62,  // 25: mcomp.v1.Request.recover:type_name -> mcomp.v1.Recover
-	104, // 26: mcomp.v1.Request.take:type_name -> mcomp.v1.Take
-	106, // 27: mcomp.v1.Request.release:type_name -> mcomp.v1.Release
-	108, // 28: mcomp.v1.Request.keep_owner:type_name -> mcomp.v1.KeepOwner
-	110, // 29: mcomp.v1.Request.holders:type_name -> mcomp.v1.Holders
-	55,  // 30: mcomp.v1.Request.clients:type_name -> mcomp.v1.ClientsQuery
-	59,  // 31: mcomp.v1.Request.end_clients:type_name -> mcomp.v1.EndClients
-	23,  // 32: mcomp.v1.Request.look_up:type_name -> mcomp.v1.LookUp
-	81,  // 33: mcomp.v1.Request.execute_steps:type_name -> mcomp.v1.Execute
-	116, // 34: mcomp.v1.Request.open_part:type_name -> mcomp.v1.OpenPart
-	146, // 35: mcomp.v1.Request.dict_get:type_name -> mcomp.v1.DictGet
-	148, // 36: mcomp.v1.Request.dict_scan:type_name -> mcomp.v1.DictScan
-	176, // 37: mcomp.v1.Request.job_scan:type_name -> mcomp.v1.JobScan
-	178, // 38: mcomp.v1.Request.log_read:type_name -> mcomp.v1.LogRead
-	82,  // 39: mcomp.v1.Request.prepare_steps:type_name -> mcomp.v1.Prepare
-	150, // 40: mcomp.v1.Request.dict_get_many:type_name -> mcomp.v1.DictGetMany
-	152, // 41: mcomp.v1.Request.dict_put_many:type_name -> mcomp.v1.DictPutMany
-	154, // 42: mcomp.v1.Request.dict_remove_many:type_name -> mcomp.v1.DictRemoveMany
-	156, // 43: mcomp.v1.Request.dict_peek:type_name -> mcomp.v1.DictPeek
-	170, // 44: mcomp.v1.Request.job_get:type_name -> mcomp.v1.JobGet
-	172, // 45: mcomp.v1.Request.job_wait:type_name -> mcomp.v1.JobWait
-	19,  // 46: mcomp.v1.Request.impersonate:type_name -> mcomp.v1.Impersonate
-	26,  // 47: mcomp.v1.Request.create_region:type_name -> mcomp.v1.CreateRegion
-	28,  // 48: mcomp.v1.Request.grow_region:type_name -> mcomp.v1.GrowRegion
-	30,  // 49: mcomp.v1.Request.drop_region:type_name -> mcomp.v1.DropRegion
-	32,  // 50: mcomp.v1.Request.check_name:type_name -> mcomp.v1.CheckName
-	34,  // 51: mcomp.v1.Request.quotas:type_name -> mcomp.v1.QuotaQuery
-	37,  // 52: mcomp.v1.Request.list_regions:type_name -> mcomp.v1.ListRegions
-	174, // 53: mcomp.v1.Request.job_select:type_name -> mcomp.v1.JobSelect
-	86,  // 54: mcomp.v1.Request.update:type_name -> mcomp.v1.Update
-	88,  // 55: mcomp.v1.Request.reduce:type_name -> mcomp.v1.Reduce
-	51,  // 56: mcomp.v1.Request.rows:type_name -> mcomp.v1.Rows
-	44,  // 57: mcomp.v1.Request.write_shared:type_name -> mcomp.v1.WriteShared
-	160, // 58: mcomp.v1.Request.table_gather:type_name -> mcomp.v1.TableGather
-	162, // 59: mcomp.v1.Request.table_step:type_name -> mcomp.v1.TableStep
-	165, // 60: mcomp.v1.Request.table_search:type_name -> mcomp.v1.TableSearch
-	167, // 61: mcomp.v1.Request.table_scan:type_name -> mcomp.v1.TableScan
-	26,  // 62: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
-	0,   // 63: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
-	181, // 64: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
-	18,  // 65: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
-	41,  // 66: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
-	43,  // 67: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
-	46,  // 68: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
-	48,  // 69: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
-	50,  // 70: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
-	182, // 71: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
-	61,  // 72: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
-	68,  // 73: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
-	70,  // 74: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
-	72,  // 75: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
-	66,  // 76: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
-	22,  // 77: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
-	54,  // 78: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
-	74,  // 79: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
-	76,  // 80: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
-	85,  // 81: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
-	92,  // 82: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
-	94,  // 83: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
-	96,  // 84: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
-	99,  // 85: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
-	102, // 86: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
-	64,  // 87: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
-	105, // 88: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
-	107, // 89: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
-	109, // 90: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
-	111, // 91: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
-	56,  // 92: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
-	60,  // 93: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
-	24,  // 94: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
-	122, // 95: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
-	147, // 96: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
-	149, // 97: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
-	177, // 98: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
-	179, // 99: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
-	151, // 100: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
-	155, // 101: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
-	155, // 102: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
-	144, // 103: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
-	171, // 104: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
-	173, // 105: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
-	20,  // 106: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
-	27,  // 107: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
-	29,  // 108: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
-	31,  // 109: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
-	33,  // 110: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
-	36,  // 111: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
-	39,  // 112: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
-	175, // 113: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
-	89,  // 114: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
-	161, // 115: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
-	166, // 116: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
-	168, // 117: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
-	1,   // 118: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
-	183, // 119: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
-	38,  // 120: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
-	25,  // 121: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
-	25,  // 122: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
-	25,  // 123: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
-	25,  // 124: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
-	25,  // 125: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
-	25,  // 126: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
-	35,  // 127: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
-	38,  // 128: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
-	77,  // 129: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
-	40,  // 130: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
-	42,  // 131: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
-	57,  // 132: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
-	58,  // 133: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
-	58,  // 134: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
-	5,   // 135: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
-	184, // 136: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
-	63,  // 137: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
-	181, // 138: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
-	6,   // 139: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
-	77,  // 140: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
-	79,  // 141: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
-	40,  // 142: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
-	42,  // 143: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
-	45,  // 144: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
-	126, // 145: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
-	77,  // 146: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
-	80,  // 147: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
-	77,  // 148: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
-	80,  // 149: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
-	78,  // 150: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
-	77,  // 151: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
-	77,  // 152: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
-	77,  // 153: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
-	7,   // 154: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
-	8,   // 155: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
-	7,   // 156: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
-	143, // 157: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
-	3,   // 158: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
-	77,  // 159: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
-	87,  // 160: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
-	9,   // 161: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
-	2,   // 162: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
-	2,   // 163: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
-	10,  // 164: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
-	2,   // 165: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
-	77,  // 166: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
-	91,  // 167: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
-	97,  // 168: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
-	100, // 169: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
-	185, // 170: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
-	103, // 171: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
-	113, // 172: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
-	112, // 173: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
-	114, // 174: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
-	119, // 175: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
-	120, // 176: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
-	121, // 177: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
-	117, // 178: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
-	158, // 179: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
-	123, // 180: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
-	124, // 181: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
-	125, // 182: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
-	118, // 183: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
-	157, // 184: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
-	119, // 185: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
-	120, // 186: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
-	114, // 187: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
-	127, // 188: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
-	128, // 189: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
-	129, // 190: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
-	130, // 191: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
-	131, // 192: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
-	132, // 193: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
-	134, // 194: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
-	138, // 195: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
-	139, // 196: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
-	140, // 197: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
-	141, // 198: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
-	142, // 199: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
-	130, // 200: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
-	127, // 201: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
-	129, // 202: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
-	133, // 203: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
-	135, // 204: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
-	136, // 205: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
-	137, // 206: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
-	115, // 207: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
-	115, // 208: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
-	115, // 209: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
-	115, // 210: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
-	145, // 211: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
-	115, // 212: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
-	144, // 213: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
-	169, // 214: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
-	115, // 215: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
-	114, // 216: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
-	145, // 217: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
-	114, // 218: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
-	145, // 219: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
-	114, // 220: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
-	145, // 221: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
-	114, // 222: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
-	153, // 223: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
-	115, // 224: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
-	114, // 225: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
-	114, // 226: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
-	130, // 227: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
-	11,  // 228: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
-	12,  // 229: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
-	13,  // 230: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
-	157, // 231: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
-	119, // 232: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
-	114, // 233: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
-	159, // 234: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
-	77,  // 235: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
-	163, // 236: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
-	159, // 237: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
-	14,  // 238: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
-	114, // 239: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
-	164, // 240: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
-	164, // 241: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
-	115, // 242: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
-	4,   // 243: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
-	114, // 244: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
-	169, // 245: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
-	114, // 246: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
-	114, // 247: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
-	114, // 248: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
-	169, // 249: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
-	114, // 250: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
-	180, // 251: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
-	115, // 252: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
-	253, // [253:253] is the sub-list for method output_type
-	253, // [253:253] is the sub-list for method input_type
-	253, // [253:253] is the sub-list for extension type_name
-	253, // [253:253] is the sub-list for extension extendee
-	0,   // [0:253] is the sub-list for field type_name
+	18,  // 0: mcomp.v1.Request.hello:type_name -> mcomp.v1.Hello
+	41,  // 1: mcomp.v1.Request.read:type_name -> mcomp.v1.Read
+	43,  // 2: mcomp.v1.Request.write:type_name -> mcomp.v1.Write
+	46,  // 3: mcomp.v1.Request.fetch_add:type_name -> mcomp.v1.FetchAdd
+	48,  // 4: mcomp.v1.Request.compare_and_swap:type_name -> mcomp.v1.CompareAndSwap
+	50,  // 5: mcomp.v1.Request.multi:type_name -> mcomp.v1.Multi
+	53,  // 6: mcomp.v1.Request.status:type_name -> mcomp.v1.StatusQuery
+	70,  // 7: mcomp.v1.Request.restore_begin:type_name -> mcomp.v1.RestoreBegin
+	72,  // 8: mcomp.v1.Request.restore_data:type_name -> mcomp.v1.RestoreData
+	74,  // 9: mcomp.v1.Request.restore_end:type_name -> mcomp.v1.RestoreEnd
+	70,  // 10: mcomp.v1.Request.restore_lost:type_name -> mcomp.v1.RestoreBegin
+	66,  // 11: mcomp.v1.Request.end_copies:type_name -> mcomp.v1.EndCopies
+	22,  // 12: mcomp.v1.Request.new_region_epoch:type_name -> mcomp.v1.NewRegionEpoch
+	68,  // 13: mcomp.v1.Request.compare_copies:type_name -> mcomp.v1.CompareCopies
+	54,  // 14: mcomp.v1.Request.reclaim:type_name -> mcomp.v1.Reclaim
+	76,  // 15: mcomp.v1.Request.open_session:type_name -> mcomp.v1.OpenSession
+	78,  // 16: mcomp.v1.Request.close_session:type_name -> mcomp.v1.CloseSession
+	84,  // 17: mcomp.v1.Request.execute:type_name -> mcomp.v1.Execute
+	85,  // 18: mcomp.v1.Request.prepare:type_name -> mcomp.v1.Prepare
+	86,  // 19: mcomp.v1.Request.decide:type_name -> mcomp.v1.Decide
+	87,  // 20: mcomp.v1.Request.resolve:type_name -> mcomp.v1.Resolve
+	93,  // 21: mcomp.v1.Request.list_transactions:type_name -> mcomp.v1.ListTransactions
+	96,  // 22: mcomp.v1.Request.map:type_name -> mcomp.v1.MapQuery
+	98,  // 23: mcomp.v1.Request.watch:type_name -> mcomp.v1.Watch
+	101, // 24: mcomp.v1.Request.stats:type_name -> mcomp.v1.StatsQuery
+	104, // 25: mcomp.v1.Request.diagnose:type_name -> mcomp.v1.Diagnose
+	63,  // 26: mcomp.v1.Request.recover:type_name -> mcomp.v1.Recover
+	107, // 27: mcomp.v1.Request.take:type_name -> mcomp.v1.Take
+	109, // 28: mcomp.v1.Request.release:type_name -> mcomp.v1.Release
+	111, // 29: mcomp.v1.Request.keep_owner:type_name -> mcomp.v1.KeepOwner
+	113, // 30: mcomp.v1.Request.holders:type_name -> mcomp.v1.Holders
+	56,  // 31: mcomp.v1.Request.clients:type_name -> mcomp.v1.ClientsQuery
+	60,  // 32: mcomp.v1.Request.end_clients:type_name -> mcomp.v1.EndClients
+	24,  // 33: mcomp.v1.Request.look_up:type_name -> mcomp.v1.LookUp
+	84,  // 34: mcomp.v1.Request.execute_steps:type_name -> mcomp.v1.Execute
+	119, // 35: mcomp.v1.Request.open_part:type_name -> mcomp.v1.OpenPart
+	149, // 36: mcomp.v1.Request.dict_get:type_name -> mcomp.v1.DictGet
+	151, // 37: mcomp.v1.Request.dict_scan:type_name -> mcomp.v1.DictScan
+	179, // 38: mcomp.v1.Request.job_scan:type_name -> mcomp.v1.JobScan
+	181, // 39: mcomp.v1.Request.log_read:type_name -> mcomp.v1.LogRead
+	85,  // 40: mcomp.v1.Request.prepare_steps:type_name -> mcomp.v1.Prepare
+	153, // 41: mcomp.v1.Request.dict_get_many:type_name -> mcomp.v1.DictGetMany
+	155, // 42: mcomp.v1.Request.dict_put_many:type_name -> mcomp.v1.DictPutMany
+	157, // 43: mcomp.v1.Request.dict_remove_many:type_name -> mcomp.v1.DictRemoveMany
+	159, // 44: mcomp.v1.Request.dict_peek:type_name -> mcomp.v1.DictPeek
+	173, // 45: mcomp.v1.Request.job_get:type_name -> mcomp.v1.JobGet
+	175, // 46: mcomp.v1.Request.job_wait:type_name -> mcomp.v1.JobWait
+	20,  // 47: mcomp.v1.Request.impersonate:type_name -> mcomp.v1.Impersonate
+	27,  // 48: mcomp.v1.Request.create_region:type_name -> mcomp.v1.CreateRegion
+	29,  // 49: mcomp.v1.Request.grow_region:type_name -> mcomp.v1.GrowRegion
+	31,  // 50: mcomp.v1.Request.drop_region:type_name -> mcomp.v1.DropRegion
+	33,  // 51: mcomp.v1.Request.check_name:type_name -> mcomp.v1.CheckName
+	35,  // 52: mcomp.v1.Request.quotas:type_name -> mcomp.v1.QuotaQuery
+	38,  // 53: mcomp.v1.Request.list_regions:type_name -> mcomp.v1.ListRegions
+	177, // 54: mcomp.v1.Request.job_select:type_name -> mcomp.v1.JobSelect
+	89,  // 55: mcomp.v1.Request.update:type_name -> mcomp.v1.Update
+	91,  // 56: mcomp.v1.Request.reduce:type_name -> mcomp.v1.Reduce
+	52,  // 57: mcomp.v1.Request.rows:type_name -> mcomp.v1.Rows
+	45,  // 58: mcomp.v1.Request.write_shared:type_name -> mcomp.v1.WriteShared
+	163, // 59: mcomp.v1.Request.table_gather:type_name -> mcomp.v1.TableGather
+	165, // 60: mcomp.v1.Request.table_step:type_name -> mcomp.v1.TableStep
+	168, // 61: mcomp.v1.Request.table_search:type_name -> mcomp.v1.TableSearch
+	170, // 62: mcomp.v1.Request.table_scan:type_name -> mcomp.v1.TableScan
+	27,  // 63: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
+	0,   // 64: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
+	184, // 65: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
+	19,  // 66: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
+	42,  // 67: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
+	44,  // 68: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
+	47,  // 69: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
+	49,  // 70: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
+	51,  // 71: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
+	185, // 72: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
+	62,  // 73: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
+	71,  // 74: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
+	73,  // 75: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
+	75,  // 76: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
+	67,  // 77: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
+	23,  // 78: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
+	69,  // 79: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
+	55,  // 80: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
+	77,  // 81: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
+	79,  // 82: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
+	88,  // 83: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
+	95,  // 84: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
+	97,  // 85: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
+	99,  // 86: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
+	102, // 87: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
+	105, // 88: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
+	65,  // 89: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
+	108, // 90: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
+	110, // 91: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
+	112, // 92: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
+	114, // 93: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
+	57,  // 94: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
+	61,  // 95: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
+	25,  // 96: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
+	125, // 97: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
+	150, // 98: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
+	152, // 99: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
+	180, // 100: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
+	182, // 101: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
+	154, // 102: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
+	158, // 103: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
+	158, // 104: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
+	147, // 105: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
+	174, // 106: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
+	176, // 107: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
+	21,  // 108: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
+	28,  // 109: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
+	30,  // 110: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
+	32,  // 111: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
+	34,  // 112: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
+	37,  // 113: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
+	40,  // 114: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
+	178, // 115: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
+	92,  // 116: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
+	164, // 117: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
+	169, // 118: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
+	171, // 119: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
+	1,   // 120: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
+	186, // 121: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
+	39,  // 122: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
+	26,  // 123: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
+	26,  // 124: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 125: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 126: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
+	26,  // 127: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
+	26,  // 128: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
+	36,  // 129: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
+	39,  // 130: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
+	80,  // 131: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
+	41,  // 132: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
+	43,  // 133: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
+	58,  // 134: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
+	59,  // 135: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
+	59,  // 136: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
+	5,   // 137: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
+	187, // 138: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
+	64,  // 139: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
+	184, // 140: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
+	6,   // 141: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
+	7,   // 142: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
+	80,  // 143: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
+	82,  // 144: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
+	41,  // 145: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
+	43,  // 146: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
+	46,  // 147: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
+	129, // 148: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
+	80,  // 149: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
+	83,  // 150: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
+	80,  // 151: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
+	83,  // 152: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
+	81,  // 153: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
+	80,  // 154: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
+	80,  // 155: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
+	80,  // 156: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
+	8,   // 157: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
+	9,   // 158: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
+	8,   // 159: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
+	146, // 160: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
+	3,   // 161: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
+	80,  // 162: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
+	90,  // 163: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
+	10,  // 164: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
+	2,   // 165: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
+	2,   // 166: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
+	11,  // 167: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
+	2,   // 168: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
+	80,  // 169: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
+	94,  // 170: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
+	100, // 171: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
+	103, // 172: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
+	188, // 173: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
+	106, // 174: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
+	116, // 175: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
+	115, // 176: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
+	117, // 177: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
+	122, // 178: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
+	123, // 179: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
+	124, // 180: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
+	120, // 181: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
+	161, // 182: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
+	126, // 183: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
+	127, // 184: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
+	128, // 185: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
+	121, // 186: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
+	160, // 187: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
+	122, // 188: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
+	123, // 189: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
+	117, // 190: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
+	130, // 191: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
+	131, // 192: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
+	132, // 193: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
+	133, // 194: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
+	134, // 195: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
+	135, // 196: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
+	137, // 197: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
+	141, // 198: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
+	142, // 199: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
+	143, // 200: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
+	144, // 201: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
+	145, // 202: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
+	133, // 203: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
+	130, // 204: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
+	132, // 205: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
+	136, // 206: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
+	138, // 207: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
+	139, // 208: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
+	140, // 209: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
+	118, // 210: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
+	118, // 211: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
+	118, // 212: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
+	118, // 213: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
+	148, // 214: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
+	118, // 215: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
+	147, // 216: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
+	172, // 217: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
+	118, // 218: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
+	117, // 219: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
+	148, // 220: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
+	117, // 221: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
+	148, // 222: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
+	117, // 223: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
+	148, // 224: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
+	117, // 225: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
+	156, // 226: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
+	118, // 227: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
+	117, // 228: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
+	117, // 229: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
+	133, // 230: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
+	12,  // 231: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
+	13,  // 232: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
+	14,  // 233: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
+	160, // 234: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
+	122, // 235: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
+	117, // 236: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
+	162, // 237: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
+	80,  // 238: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
+	166, // 239: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
+	162, // 240: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
+	15,  // 241: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
+	117, // 242: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
+	167, // 243: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
+	167, // 244: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
+	118, // 245: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
+	4,   // 246: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
+	117, // 247: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
+	172, // 248: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
+	117, // 249: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
+	117, // 250: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
+	117, // 251: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
+	172, // 252: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
+	117, // 253: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
+	183, // 254: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
+	118, // 255: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
+	256, // [256:256] is the sub-list for method output_type
+	256, // [256:256] is the sub-list for method input_type
+	256, // [256:256] is the sub-list for extension type_name
+	256, // [256:256] is the sub-list for extension extendee
+	0,   // [0:256] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_mcomp_proto_init() }
@@ -16073,6 +16278,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbRequest_RestoreLost)(nil),
 		(*pbRequest_EndCopies)(nil),
 		(*pbRequest_NewRegionEpoch)(nil),
+		(*pbRequest_CompareCopies)(nil),
 		(*pbRequest_Reclaim)(nil),
 		(*pbRequest_OpenSession)(nil),
 		(*pbRequest_CloseSession)(nil),
@@ -16138,6 +16344,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbResponse_RestoreEnd)(nil),
 		(*pbResponse_EndCopies)(nil),
 		(*pbResponse_NewRegionEpoch)(nil),
+		(*pbResponse_CompareCopies)(nil),
 		(*pbResponse_Reclaim)(nil),
 		(*pbResponse_OpenSession)(nil),
 		(*pbResponse_CloseSession)(nil),
@@ -16179,7 +16386,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbResponse_TableSearch)(nil),
 		(*pbResponse_TableScan)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[100].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[102].OneofWrappers = []any{
 		(*pbValue_Data)(nil),
 		(*pbValue_Text)(nil),
 		(*pbValue_Integer)(nil),
@@ -16187,7 +16394,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbValue_Json)(nil),
 		(*pbValue_LimitedUntil)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[111].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[113].OneofWrappers = []any{
 		(*pbStep_DictPut)(nil),
 		(*pbStep_DictRemove)(nil),
 		(*pbStep_DictAdd)(nil),
@@ -16208,20 +16415,20 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbStep_JobCancel)(nil),
 		(*pbStep_JobClear)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[112].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[114].OneofWrappers = []any{
 		(*pbDictPut_IfAbsent)(nil),
 		(*pbDictPut_IfPresent)(nil),
 		(*pbDictPut_IfVersion)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[114].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[116].OneofWrappers = []any{
 		(*pbDictAdd_Integer)(nil),
 		(*pbDictAdd_Real)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[121].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[123].OneofWrappers = []any{
 		(*pbJobCancel_Number)(nil),
 		(*pbJobCancel_Key)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[155].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[157].OneofWrappers = []any{
 		(*pbJobGet_Number)(nil),
 		(*pbJobGet_Key)(nil),
 	}
@@ -16232,8 +16439,8 @@ func file_mcomp_mcomp_proto_init() {
 			FileRegistry:  ownFiles,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mcomp_mcomp_proto_rawDesc), len(file_mcomp_mcomp_proto_rawDesc)),
-			NumEnums:      15,
-			NumMessages:   166,
+			NumEnums:      16,
+			NumMessages:   168,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -205,6 +205,7 @@ type OperationCount = pbOperationCount
 //	DiskReason                 ReasonCode
 //	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases
 //	LeasedReads                uint64 // reads answered under a lease, without a round trip to the backup
+//	Comparison                 *CopyComparison // with copies = 2; absent if `partial`, and up to 0.9
 type StatusResult = pbStatusResult
 
 // A MigrationStatus . Its fields:
@@ -230,6 +231,15 @@ type MigrationStatus = pbMigrationStatus
 //	User    string // "user ana", "admin bo", "node 2"
 //	Address string // "192.0.2.7:51234"
 type ConnectedUser = pbConnectedUser
+
+// A CopyComparison . Its fields:
+//
+//	State          State
+//	AgeMs          uint64 // time since that comparison was completed
+//	DifferingBytes uint64 // the size of the stripes that differed; 0 = no difference is recorded
+//	FirstAddress   uint64 // the grid address of the first one
+//	FoundNs        uint64 // nanoseconds since 1970
+type CopyComparison = pbCopyComparison
 
 // A SnapshotHeader describes a snapshot file. Its fields:
 //

@@ -327,6 +327,61 @@ func (pbRestoreState) EnumDescriptor() ([]byte, []int) {
 	return file_mcomp_status_proto_rawDescGZIP(), []int{4}
 }
 
+type pbCopyComparison_State int32
+
+const (
+	pbCopyComparison_STATE_UNSPECIFIED pbCopyComparison_State = 0 // this process is not a primary with a backup
+	pbCopyComparison_STATE_UNSUPPORTED pbCopyComparison_State = 1 // the backup is too old to compare
+	pbCopyComparison_STATE_PENDING     pbCopyComparison_State = 2 // the first comparison with this backup is not complete
+	pbCopyComparison_STATE_EQUAL       pbCopyComparison_State = 3 // this and the next: the result of the last complete comparison
+	pbCopyComparison_STATE_DIFFERENT   pbCopyComparison_State = 4
+)
+
+// Enum value maps for pbCopyComparison_State.
+var (
+	pbCopyComparison_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_UNSUPPORTED",
+		2: "STATE_PENDING",
+		3: "STATE_EQUAL",
+		4: "STATE_DIFFERENT",
+	}
+	pbCopyComparison_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_UNSUPPORTED": 1,
+		"STATE_PENDING":     2,
+		"STATE_EQUAL":       3,
+		"STATE_DIFFERENT":   4,
+	}
+)
+
+func (x pbCopyComparison_State) Enum() *pbCopyComparison_State {
+	p := new(pbCopyComparison_State)
+	*p = x
+	return p
+}
+
+func (x pbCopyComparison_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (pbCopyComparison_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_mcomp_status_proto_enumTypes[5].Descriptor()
+}
+
+func (pbCopyComparison_State) Type() protoreflect.EnumType {
+	return &file_mcomp_status_proto_enumTypes[5]
+}
+
+func (x pbCopyComparison_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use pbCopyComparison_State.Descriptor instead.
+func (pbCopyComparison_State) EnumDescriptor() ([]byte, []int) {
+	return file_mcomp_status_proto_rawDescGZIP(), []int{6, 0}
+}
+
 // Where a node is, according to the process that responds. On an outside port, all addresses in responses are the outside ones.
 type pbNodeLocation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -637,12 +692,13 @@ type pbStatusResult struct {
 	DirectoryProblem string `protobuf:"bytes,181,opt,name=directory_problem,json=directoryProblem,proto3" json:"directory_problem,omitempty"` // from the directory's node: why the directory has fewer slots, with the remedy; human-readable
 	MemoryDeleted    bool   `protobuf:"varint,170,opt,name=memory_deleted,json=memoryDeleted,proto3" json:"memory_deleted,omitempty"`         // a file of this process was deleted from /dev/shm: snapshots fail, and a crash loses the memory
 	// The codes for copy_text, council_problem, journal_text and disk_problem.
-	CopyReason    pbReasonCode `protobuf:"varint,140,opt,name=copy_reason,json=copyReason,proto3,enum=mcomp.v1.ReasonCode" json:"copy_reason,omitempty"`
-	CouncilReason pbReasonCode `protobuf:"varint,141,opt,name=council_reason,json=councilReason,proto3,enum=mcomp.v1.ReasonCode" json:"council_reason,omitempty"`
-	JournalReason pbReasonCode `protobuf:"varint,142,opt,name=journal_reason,json=journalReason,proto3,enum=mcomp.v1.ReasonCode" json:"journal_reason,omitempty"`
-	DiskReason    pbReasonCode `protobuf:"varint,143,opt,name=disk_reason,json=diskReason,proto3,enum=mcomp.v1.ReasonCode" json:"disk_reason,omitempty"`
-	ReadLease     bool         `protobuf:"varint,190,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`       // this primary has the setting read_lease, and a backup in sync that grants leases
-	LeasedReads   uint64       `protobuf:"varint,191,opt,name=leased_reads,json=leasedReads,proto3" json:"leased_reads,omitempty"` // reads answered under a lease, without a round trip to the backup
+	CopyReason    pbReasonCode      `protobuf:"varint,140,opt,name=copy_reason,json=copyReason,proto3,enum=mcomp.v1.ReasonCode" json:"copy_reason,omitempty"`
+	CouncilReason pbReasonCode      `protobuf:"varint,141,opt,name=council_reason,json=councilReason,proto3,enum=mcomp.v1.ReasonCode" json:"council_reason,omitempty"`
+	JournalReason pbReasonCode      `protobuf:"varint,142,opt,name=journal_reason,json=journalReason,proto3,enum=mcomp.v1.ReasonCode" json:"journal_reason,omitempty"`
+	DiskReason    pbReasonCode      `protobuf:"varint,143,opt,name=disk_reason,json=diskReason,proto3,enum=mcomp.v1.ReasonCode" json:"disk_reason,omitempty"`
+	ReadLease     bool              `protobuf:"varint,190,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`       // this primary has the setting read_lease, and a backup in sync that grants leases
+	LeasedReads   uint64            `protobuf:"varint,191,opt,name=leased_reads,json=leasedReads,proto3" json:"leased_reads,omitempty"` // reads answered under a lease, without a round trip to the backup
+	Comparison    *pbCopyComparison `protobuf:"bytes,240,opt,name=comparison,proto3" json:"comparison,omitempty"`                       // with copies = 2; absent if `partial`, and up to 0.9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1489,6 +1545,13 @@ func (x *pbStatusResult) GetLeasedReads() uint64 {
 	return 0
 }
 
+func (x *pbStatusResult) GetComparison() *pbCopyComparison {
+	if x != nil {
+		return x.Comparison
+	}
+	return nil
+}
+
 // What the node's migration thread does. Totals count from the server's start.
 type pbMigrationStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1690,6 +1753,84 @@ func (x *pbConnectedUser) GetAddress() string {
 	return ""
 }
 
+// The result of comparing a node's copies, in stripes of 64 KiB.
+type pbCopyComparison struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State pbCopyComparison_State `protobuf:"varint,1,opt,name=state,proto3,enum=mcomp.v1.CopyComparison_State" json:"state,omitempty"`
+	AgeMs uint64                 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // time since that comparison was completed
+	// The last difference that was found. It stays recorded, in any state, until CompareCopies.keep clears it.
+	DifferingBytes uint64 `protobuf:"varint,3,opt,name=differing_bytes,json=differingBytes,proto3" json:"differing_bytes,omitempty"` // the size of the stripes that differed; 0 = no difference is recorded
+	FirstAddress   uint64 `protobuf:"varint,4,opt,name=first_address,json=firstAddress,proto3" json:"first_address,omitempty"`       // the grid address of the first one
+	FoundNs        uint64 `protobuf:"varint,5,opt,name=found_ns,json=foundNs,proto3" json:"found_ns,omitempty"`                      // nanoseconds since 1970
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *pbCopyComparison) Reset() {
+	*x = pbCopyComparison{}
+	mi := &file_mcomp_status_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbCopyComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbCopyComparison) ProtoMessage() {}
+
+func (x *pbCopyComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_status_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbCopyComparison.ProtoReflect.Descriptor instead.
+func (*pbCopyComparison) Descriptor() ([]byte, []int) {
+	return file_mcomp_status_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *pbCopyComparison) GetState() pbCopyComparison_State {
+	if x != nil {
+		return x.State
+	}
+	return pbCopyComparison_STATE_UNSPECIFIED
+}
+
+func (x *pbCopyComparison) GetAgeMs() uint64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *pbCopyComparison) GetDifferingBytes() uint64 {
+	if x != nil {
+		return x.DifferingBytes
+	}
+	return 0
+}
+
+func (x *pbCopyComparison) GetFirstAddress() uint64 {
+	if x != nil {
+		return x.FirstAddress
+	}
+	return 0
+}
+
+func (x *pbCopyComparison) GetFoundNs() uint64 {
+	if x != nil {
+		return x.FoundNs
+	}
+	return 0
+}
+
 var file_mcomp_status_proto protoreflect.FileDescriptor
 
 const file_mcomp_status_proto_rawDesc = "" +
@@ -1708,7 +1849,7 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"\x0eOperationCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\x04R\x06errors\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xe3$\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x9e%\n" +
 	"\fStatusResult\x12\x12\n" +
 	"\x04grid\x18\x01 \x01(\tR\x04grid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
@@ -1846,7 +1987,10 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"diskReason\x12\x1e\n" +
 	"\n" +
 	"read_lease\x18\xbe\x01 \x01(\bR\treadLease\x12\"\n" +
-	"\fleased_reads\x18\xbf\x01 \x01(\x04R\vleasedReads\"\xe9\x03\n" +
+	"\fleased_reads\x18\xbf\x01 \x01(\x04R\vleasedReads\x129\n" +
+	"\n" +
+	"comparison\x18\xf0\x01 \x01(\v2\x18.mcomp.v1.CopyComparisonR\n" +
+	"comparison\"\xe9\x03\n" +
 	"\x0fMigrationStatus\x12+\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x17.mcomp.v1.MigrationModeR\x04mode\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x12\x1f\n" +
@@ -1868,7 +2012,19 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"grows_logs\x18\x14 \x01(\bR\tgrowsLogs\"=\n" +
 	"\rConnectedUser\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress*\xba\x03\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xb6\x02\n" +
+	"\x0eCopyComparison\x124\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x1e.mcomp.v1.CopyComparison.StateR\x05state\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x04R\x05ageMs\x12'\n" +
+	"\x0fdiffering_bytes\x18\x03 \x01(\x04R\x0edifferingBytes\x12#\n" +
+	"\rfirst_address\x18\x04 \x01(\x04R\ffirstAddress\x12\x19\n" +
+	"\bfound_ns\x18\x05 \x01(\x04R\afoundNs\"n\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11STATE_UNSUPPORTED\x10\x01\x12\x11\n" +
+	"\rSTATE_PENDING\x10\x02\x12\x0f\n" +
+	"\vSTATE_EQUAL\x10\x03\x12\x13\n" +
+	"\x0fSTATE_DIFFERENT\x10\x04*\xba\x03\n" +
 	"\n" +
 	"ReasonCode\x12\x1b\n" +
 	"\x17REASON_CODE_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -1922,48 +2078,52 @@ func file_mcomp_status_proto_rawDescGZIP() []byte {
 	return file_mcomp_status_proto_rawDescData
 }
 
-var file_mcomp_status_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_mcomp_status_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_mcomp_status_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_mcomp_status_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_mcomp_status_proto_goTypes = []any{
-	(pbReasonCode)(0),         // 0: mcomp.v1.ReasonCode
-	(pbMigrationMode)(0),      // 1: mcomp.v1.MigrationMode
-	(pbJournalState)(0),       // 2: mcomp.v1.JournalState
-	(pbCopyRole)(0),           // 3: mcomp.v1.CopyRole
-	(pbRestoreState)(0),       // 4: mcomp.v1.RestoreState
-	(*pbNodeLocation)(nil),    // 5: mcomp.v1.NodeLocation
-	(*pbAddedNode)(nil),       // 6: mcomp.v1.AddedNode
-	(*pbOperationCount)(nil),  // 7: mcomp.v1.OperationCount
-	(*pbStatusResult)(nil),    // 8: mcomp.v1.StatusResult
-	(*pbMigrationStatus)(nil), // 9: mcomp.v1.MigrationStatus
-	(*pbConnectedUser)(nil),   // 10: mcomp.v1.ConnectedUser
+	(pbReasonCode)(0),           // 0: mcomp.v1.ReasonCode
+	(pbMigrationMode)(0),        // 1: mcomp.v1.MigrationMode
+	(pbJournalState)(0),         // 2: mcomp.v1.JournalState
+	(pbCopyRole)(0),             // 3: mcomp.v1.CopyRole
+	(pbRestoreState)(0),         // 4: mcomp.v1.RestoreState
+	(pbCopyComparison_State)(0), // 5: mcomp.v1.CopyComparison.State
+	(*pbNodeLocation)(nil),      // 6: mcomp.v1.NodeLocation
+	(*pbAddedNode)(nil),         // 7: mcomp.v1.AddedNode
+	(*pbOperationCount)(nil),    // 8: mcomp.v1.OperationCount
+	(*pbStatusResult)(nil),      // 9: mcomp.v1.StatusResult
+	(*pbMigrationStatus)(nil),   // 10: mcomp.v1.MigrationStatus
+	(*pbConnectedUser)(nil),     // 11: mcomp.v1.ConnectedUser
+	(*pbCopyComparison)(nil),    // 12: mcomp.v1.CopyComparison
 }
 var file_mcomp_status_proto_depIdxs = []int32{
-	6,  // 0: mcomp.v1.NodeLocation.addresses:type_name -> mcomp.v1.AddedNode
-	7,  // 1: mcomp.v1.StatusResult.read:type_name -> mcomp.v1.OperationCount
-	7,  // 2: mcomp.v1.StatusResult.write:type_name -> mcomp.v1.OperationCount
-	7,  // 3: mcomp.v1.StatusResult.fetch_add:type_name -> mcomp.v1.OperationCount
-	7,  // 4: mcomp.v1.StatusResult.compare_and_swap:type_name -> mcomp.v1.OperationCount
-	7,  // 5: mcomp.v1.StatusResult.multi:type_name -> mcomp.v1.OperationCount
-	7,  // 6: mcomp.v1.StatusResult.other:type_name -> mcomp.v1.OperationCount
+	7,  // 0: mcomp.v1.NodeLocation.addresses:type_name -> mcomp.v1.AddedNode
+	8,  // 1: mcomp.v1.StatusResult.read:type_name -> mcomp.v1.OperationCount
+	8,  // 2: mcomp.v1.StatusResult.write:type_name -> mcomp.v1.OperationCount
+	8,  // 3: mcomp.v1.StatusResult.fetch_add:type_name -> mcomp.v1.OperationCount
+	8,  // 4: mcomp.v1.StatusResult.compare_and_swap:type_name -> mcomp.v1.OperationCount
+	8,  // 5: mcomp.v1.StatusResult.multi:type_name -> mcomp.v1.OperationCount
+	8,  // 6: mcomp.v1.StatusResult.other:type_name -> mcomp.v1.OperationCount
 	4,  // 7: mcomp.v1.StatusResult.restore_state:type_name -> mcomp.v1.RestoreState
-	7,  // 8: mcomp.v1.StatusResult.transaction:type_name -> mcomp.v1.OperationCount
-	10, // 9: mcomp.v1.StatusResult.users:type_name -> mcomp.v1.ConnectedUser
+	8,  // 8: mcomp.v1.StatusResult.transaction:type_name -> mcomp.v1.OperationCount
+	11, // 9: mcomp.v1.StatusResult.users:type_name -> mcomp.v1.ConnectedUser
 	3,  // 10: mcomp.v1.StatusResult.copy_role:type_name -> mcomp.v1.CopyRole
 	2,  // 11: mcomp.v1.StatusResult.journal_state:type_name -> mcomp.v1.JournalState
-	6,  // 12: mcomp.v1.StatusResult.added_nodes:type_name -> mcomp.v1.AddedNode
-	5,  // 13: mcomp.v1.StatusResult.location:type_name -> mcomp.v1.NodeLocation
-	9,  // 14: mcomp.v1.StatusResult.migration:type_name -> mcomp.v1.MigrationStatus
+	7,  // 12: mcomp.v1.StatusResult.added_nodes:type_name -> mcomp.v1.AddedNode
+	6,  // 13: mcomp.v1.StatusResult.location:type_name -> mcomp.v1.NodeLocation
+	10, // 14: mcomp.v1.StatusResult.migration:type_name -> mcomp.v1.MigrationStatus
 	0,  // 15: mcomp.v1.StatusResult.copy_reason:type_name -> mcomp.v1.ReasonCode
 	0,  // 16: mcomp.v1.StatusResult.council_reason:type_name -> mcomp.v1.ReasonCode
 	0,  // 17: mcomp.v1.StatusResult.journal_reason:type_name -> mcomp.v1.ReasonCode
 	0,  // 18: mcomp.v1.StatusResult.disk_reason:type_name -> mcomp.v1.ReasonCode
-	1,  // 19: mcomp.v1.MigrationStatus.mode:type_name -> mcomp.v1.MigrationMode
-	0,  // 20: mcomp.v1.MigrationStatus.reason:type_name -> mcomp.v1.ReasonCode
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	12, // 19: mcomp.v1.StatusResult.comparison:type_name -> mcomp.v1.CopyComparison
+	1,  // 20: mcomp.v1.MigrationStatus.mode:type_name -> mcomp.v1.MigrationMode
+	0,  // 21: mcomp.v1.MigrationStatus.reason:type_name -> mcomp.v1.ReasonCode
+	5,  // 22: mcomp.v1.CopyComparison.state:type_name -> mcomp.v1.CopyComparison.State
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_status_proto_init() }
@@ -1978,8 +2138,8 @@ func file_mcomp_status_proto_init() {
 			FileRegistry:  ownFiles,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mcomp_status_proto_rawDesc), len(file_mcomp_status_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   6,
+			NumEnums:      6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -145,6 +145,7 @@ const struct operation operations[OP_COUNT] = {
     [WIRE_OP_END_CLIENTS] = QUERY("end_clients", END_CLIENTS),
     [WIRE_OP_RECLAIM] = QUERY("reclaim", RECLAIM),
     [WIRE_OP_END_COPIES] = QUERY("end_copies", END_COPIES),
+    [WIRE_OP_COMPARE_COPIES] = QUERY("compare_copies", COMPARE_COPIES),
     [WIRE_OP_NEW_REGION_EPOCH] = QUERY("new_region_epoch", NEW_REGION_EPOCH),
 
     [WIRE_OP_LOOK_UP] = QUERY("look_up", LOOK_UP),

@@ -26,6 +26,7 @@
 #include "server/monitor/machine_status.h"
 #include "server/process.h"
 #include "server/recovery/state_file.h"
+#include "server/replication/difference.h"
 #include "server/replication/failover.h"
 #include "server/standalone.h"
 #include "storage/segment/segment.h"
@@ -136,7 +137,7 @@ static enum mcomp_status reset(const struct config *config, uint32_t node, bool 
     /* Behind the bytes: if this ends in between, the next server finds bytes lost, which is the safe mistake. */
     if (state_file_remove(config->state, config->grid, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         return err_wrap(err, err->code, "the %s is deleted, but not the record that the node had data: the next server will report lost memory", which);
-    if (count_file_remove(config, node, second, err) != MCOMP_OK)
+    if (count_file_remove(config, node, second, err) != MCOMP_OK || difference_remove_file(config, node, second, err) != MCOMP_OK)
         return err->code;
     if (has_files(config) && state_file_record_reset(config, node | (second ? STATE_FILE_SECOND : 0), err) != MCOMP_OK)
         return err_wrap(err, err->code, "the %s is deleted, but the next server would restore it from a snapshot: repeat the reset", which);

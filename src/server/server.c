@@ -38,6 +38,7 @@
 #include "server/recovery/name_saver.h"
 #include "server/recovery/other_process.h"
 #include "server/recovery/partial_restore.h"
+#include "server/replication/comparer.h"
 #include "server/replication/primary.h"
 #include "server/request/lock_service.h"
 #include "server/request/structure_map.h"
@@ -707,6 +708,7 @@ static void fill_copies(const struct server *server, Mcomp__V1__StatusResult *re
     result->copy_reason = reason_to_wire(reason);
     result->read_lease = primary_gets_leases(server->node.primary);
     result->copy_filled = primary_resynced_bytes(server->node.primary);
+    comparer_fill_status(primary_comparer(server->node.primary), result);
 }
 
 void server_fill_journal(const struct config *config, const struct node_journal *journal, Mcomp__V1__StatusResult *result)

@@ -216,6 +216,11 @@ class Alerts(unittest.TestCase):
             servers[2].series[f'mcomp_region_info|address="{i}",name="{name}"'] = 1
         self.check(servers, {10: ("McompDictionaryDamaged",)})
 
+    def test_copies_differ(self):
+        servers = grid_of_two()
+        servers[2].set(copies_differ=then(0, 1, 80))
+        self.check(servers, {10: (), 25: ("McompCopiesDiffer",), 85: ()})
+
     def test_a_backup_has_no_journal(self):
         servers = grid_of_two()
         servers[2].set(disks=then(2, 1, 100))

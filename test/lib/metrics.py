@@ -30,6 +30,7 @@ CONDITIONAL_METRICS = {
     "mcomp_council_member",
     "mcomp_council_has_leader",
     "mcomp_copies",
+    "mcomp_copies_differ",
     "mcomp_copy_filled_bytes",
     "mcomp_read_lease",
     "mcomp_leased_reads_total",

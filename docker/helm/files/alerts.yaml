@@ -89,6 +89,18 @@ groups:
         annotations:
           summary: "{{ $value }} nodes of {{ $labels.grid }} have one copy of their bytes instead of two"
           description: "The next failure can lose them. mcomp doctor says why there is no second copy."
+      - alert: McompCopiesDiffer
+        expr: count by (grid) ((mcomp_copies_differ > 0) * on (instance) group_left (grid) mcomp_info)
+        labels: { severity: critical }
+        annotations:
+          summary: "The two copies of {{ $value }} nodes of {{ $labels.grid }} were found to differ"
+          description: "Either may be wrong, and a restart overwrites one. mcomp doctor says where they differ, and how to choose a copy."
+      - alert: McompCopiesDiffer
+        expr: count by (grid) ((mcomp_copies_differ > 0) * on (instance) group_left (grid) mcomp_info)
+        labels: { severity: critical }
+        annotations:
+          summary: "The two copies of {{ $value }} nodes of {{ $labels.grid }} were found to differ"
+          description: "Either may be wrong, and a restart overwrites one. mcomp doctor says where they differ, and how to choose a copy."
       - alert: McompOneDisk
         expr: |
           count by (grid) (((mcomp_disks < 2) and mcomp_copies == 2 unless mcomp_journal_failed > 0) * on (instance) group_left (grid) mcomp_info)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp copies: shows the roles of each node's two server processes, or turns replication off. See
- *  docs/run/two-copies.md. */
+/** mcomp copies: shows the roles of each node's two server processes, resolves a difference between their copies, or
+ * turns replication off. See docs/run/two-copies.md. */
 #include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/units.h"
+#include "cli/admin/compare_copies.h"
 #include "cli/admin/processes.h"
 #include "cli/commands.h"
 #include "cli/inspect/copies.h"
@@ -24,10 +25,16 @@
 #define WAIT_REASON_BYTES 256u
 #define POLL_INTERVAL_MS 500
 
+enum { KEEP_HOME, KEEP_SECOND, KEEP_NOT_GIVEN };
+
 struct copies_settings {
     const char *number; /* NULL to only show the state. */
     uint64_t wait_ns;   /* 0 if not given. */
+    uint64_t node;      /* MCOMP_NO_NODE if not given. */
+    unsigned keep;
 };
+
+static const struct copies_settings defaults = {.node = MCOMP_NO_NODE, .keep = KEEP_NOT_GIVEN};
 
 static const struct arg_spec options[] = {
     {.name = "wait",
@@ -36,6 +43,17 @@ static const struct arg_spec options[] = {
      .value = "TIME",
      .offset = offsetof(struct copies_settings, wait_ns),
      .help = "wait until each node has two copies, at most this\nlong: 30min, 2h; exit 1 if one has not"},
+    {.name = "keep",
+     .kind = ARG_CHOICE,
+     .value = "home|second",
+     .offset = offsetof(struct copies_settings, keep),
+     .help = "keep this process's copy of --node, and overwrite\nthe other one where they differ"},
+    {.name = "node",
+     .kind = ARG_COUNT,
+     .value = "N",
+     .max = GRID_NODES_MAX - 1,
+     .offset = offsetof(struct copies_settings, node),
+     .help = "the node for --keep"},
 };
 
 static const struct arg_spec operands[] = {
@@ -171,6 +189,9 @@ static json_t *processes_json(const struct process_survey *survey)
             json_object_set_new(object, "text", output_json_text(process->copy.text));
         else
             json_object_set_new(object, "error", cli_error_json(&process->error));
+        const struct copy_comparison *difference = process_survey_get_difference(survey, i / 2);
+        if (difference)
+            json_object_set_new(object, "differing_bytes", output_json_number(difference->differing_bytes));
         journal_state_add_json(object, &process->journal);
         if (process->journal.state != MCOMP_JOURNAL_STATE_NONE)
             json_object_set_new(object, "journal_sync_ns", output_json_number(process->disks.sync_ns));
@@ -185,6 +206,10 @@ static void print_problems(const struct cli *cli, const struct process_survey *s
     const char *problem = problem_text(process, partner), *side = i % 2 ? "second" : "home";
     if (problem[0])
         cli_message(cli, "node %" PRIu32 ", %s process: %s", i / 2, side, problem);
+    if (i % 2 && process_survey_get_difference(survey, i / 2))
+        cli_message(cli,
+                    "node %" PRIu32 ": its copies were found to differ: run 'mcomp doctor' before you restart a server",
+                    i / 2);
     if (process->role_reason == REASON_NEEDS_SALVAGE && partner->copy.role == MCOMP_COPY_ROLE_PRIMARY &&
         !is_lost(partner))
         cli_message(cli,
@@ -447,11 +472,18 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     const struct copies_settings *settings = opaque;
     struct cli waiting = *cli; /* A connection string needs a running server, so --wait covers that, too. */
     uint64_t wait_ms = settings->wait_ns / 1000000u;
+    const bool keeps = settings->keep != KEEP_NOT_GIVEN;
+    if (keeps != (settings->node != MCOMP_NO_NODE))
+        return cli_quit(cli, CLI_USAGE, "--keep and --node belong together: give both");
+    if (keeps && (settings->number || settings->wait_ns))
+        return cli_quit(cli, CLI_USAGE, "--keep: leave out %s", settings->number ? settings->number : "--wait");
     if (wait_ms > cli->usual_timeout_ms && !settings->number)
         waiting.usual_timeout_ms = wait_ms < INT32_MAX ? (uint32_t)wait_ms : INT32_MAX;
     enum cli_exit code = cli_connect(&waiting);
     if (code != CLI_DONE)
         return code;
+    if (keeps)
+        return compare_copies_keep(cli, (uint32_t)settings->node, settings->keep == KEEP_SECOND);
     if (!settings->number)
         return show_copies(cli, settings->wait_ns);
     if (settings->wait_ns)
@@ -471,21 +503,24 @@ const struct command command_copies = {
     .name = "copies",
     .without_grid = true,
     .timeout_ms = 3000,
-    .timeout_note = "with 1, 30s in all",
+    .timeout_note = "30s with 1 or --keep",
     .summary = "show both copies of each node, or go back to one",
     .description = "In a grid with copies = 2, show both server processes of each node and their\n"
                    "roles: primary (serves the node), backup (has every byte, and takes over when\n"
                    "the primary fails), filling (is receiving data), waiting, or unreachable. Exits\n"
                    "4 if one is unreachable.\n"
+                   "With --keep, resolve a difference that 'mcomp doctor' has reported.\n"
                    "With 1, go back to one copy of each byte, while clients continue to work: each\n"
                    "node moves to its home process. Do this before you remove copies = 2 from\n"
                    "mcomp.cfg, because servers without this setting refuse memory that has a second\n"
                    "copy. It takes up to 30 s, or the time given by --timeout.",
     .examples = "  mcomp copies\n"
                 "  mcomp copies --wait 1h        # before you restart the next machine\n"
+                "  mcomp copies --node 2 --keep second\n"
                 "  mcomp copies 1",
     .options = ARG_TABLE(options),
     .operands = ARG_TABLE(operands),
+    .defaults = &defaults,
     .settings_bytes = sizeof(struct copies_settings),
     .run = run,
 };

@@ -52,6 +52,22 @@ static void set_links(struct process_state *state, const uint32_t *peers, size_t
             state->link[peers[i]] = (uint8_t)link;
 }
 
+static struct copy_comparison decode_comparison(const Mcomp__V1__CopyComparison *from)
+{
+    _Static_assert(COMPARISON_DIFFERENT ==
+                       COMPARISON_NO_BACKUP + (int)MCOMP__V1__COPY_COMPARISON__STATE__STATE_DIFFERENT,
+                   "the states have the same order");
+    if (!from)
+        return (struct copy_comparison){0};
+    const bool is_known = (unsigned)from->state <= MCOMP__V1__COPY_COMPARISON__STATE__STATE_DIFFERENT;
+    return (struct copy_comparison){.state =
+                                        is_known ? COMPARISON_NO_BACKUP + (unsigned)from->state : COMPARISON_PENDING,
+                                    .age_ms = from->age_ms,
+                                    .differing_bytes = from->differing_bytes,
+                                    .first_address = from->first_address,
+                                    .found_ns = from->found_ns};
+}
+
 static void decode_status(struct process_state *state, const struct query *query, const Mcomp__V1__Response *response)
 {
     const Mcomp__V1__StatusResult *status = response->node_status;
@@ -79,6 +95,7 @@ static void decode_status(struct process_state *state, const struct query *query
         .revocations = status->revocations,
         .access_age_ms = status->access_age_ms,
         .runner = runner_parse(status->runner),
+        .comparison = decode_comparison(status->comparison),
     };
     node_status_decode(query, response, &state->status, &state->security, &state->journal, &state->disks);
     copy_state_from_wire(&state->copy, status);

@@ -17,6 +17,19 @@
 
 enum link_state { LINK_WORKS, LINK_STALLED, LINK_UNTRUSTED, LINK_UNREACHABLE, LINK_UNRESOLVED };
 
+/** A process's CopyComparison (mcomp.proto). */
+struct copy_comparison {
+    enum {
+        COMPARISON_UNREPORTED, /* The process is too old, has one copy, or does not tell this user. */
+        COMPARISON_NO_BACKUP,
+        COMPARISON_UNSUPPORTED,
+        COMPARISON_PENDING,
+        COMPARISON_EQUAL,
+        COMPARISON_DIFFERENT
+    } state;
+    uint64_t age_ms, differing_bytes, first_address, found_ns;
+};
+
 /** What one process has reported. Zero if it was not queried. */
 struct process_state {
     bool has_responded;
@@ -26,6 +39,7 @@ struct process_state {
     struct mcomp_node_status status;
     struct mcomp_security security;
     struct mcomp_copy_state copy;
+    struct copy_comparison comparison;
     struct mcomp_journal journal;
     struct mcomp_disks disks;
     struct node_growth growth;
@@ -89,6 +103,17 @@ static inline bool process_is_dropped(const struct process_state *process, const
 {
     return process->copy.role == MCOMP_COPY_ROLE_BACKUP && partner->copy.role == MCOMP_COPY_ROLE_PRIMARY &&
            !process_has_backup(partner);
+}
+
+/** Returns the unresolved difference between a node's copies that either process reports, or NULL. */
+static inline const struct copy_comparison *process_survey_get_difference(const struct process_survey *survey,
+                                                                          uint32_t node)
+{
+    const struct process_state *pair = survey->state[node];
+    const bool second = pair[1].copy.role == MCOMP_COPY_ROLE_PRIMARY; /* the primary's report is the newer one */
+    if (pair[second].comparison.differing_bytes)
+        return &pair[second].comparison;
+    return pair[!second].comparison.differing_bytes ? &pair[!second].comparison : NULL;
 }
 
 /** Queries one process, with a handle of either kind. Errors: those of mcomp_node_status(), in state->error. */

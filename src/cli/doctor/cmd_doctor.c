@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
+#include "cli/admin/compare_copies.h"
 #include "cli/admin/disks_check.h"
 #include "cli/admin/names_check.h"
 #include "cli/admin/processes.h"
@@ -37,12 +38,14 @@
 #define RELOAD_TEXT "send the servers SIGHUP if only users have changed, or else restart them"
 
 struct doctor_settings {
-    bool all_links;
+    bool all_links, compare;
 };
 
 static const struct arg_spec options[] = {
     {.name = "all-links", .kind = ARG_FLAG, .offset = offsetof(struct doctor_settings, all_links),
      .help = "test all pairs of nodes, even with more than 16 nodes"},
+    {.name = "compare", .kind = ARG_FLAG, .offset = offsetof(struct doctor_settings, compare),
+     .help = "first compare the two copies of each node, instead\nof reporting their last comparison"},
 };
 
 /* Report a finding about the whole grid, about one node, or one that may be the consequence of a cause. */
@@ -700,6 +703,7 @@ static void check_structures(struct doctor *doctor, const struct checked_process
 static enum cli_exit examine(struct doctor *doctor)
 {
     struct checked_process *patients = doctor->processes;
+    const struct node_set uncompared = doctor->compares ? compare_copies_now(&doctor->findings, doctor->grid, cli_timeout_ms(doctor->cli)) : (struct node_set){0};
     uint32_t count, total = doctor_query(doctor, &count);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, total);
@@ -713,6 +717,7 @@ static enum cli_exit examine(struct doctor *doctor)
     check_memory(doctor, patients, count);
     check_restore(doctor, patients, count);
     check_copies(doctor, patients, count);
+    compare_copies_check(&doctor->findings, &doctor->view->survey, &uncompared);
     process_survey_check_council(&doctor->view->survey, &doctor->findings);
     check_journals(doctor, patients, count);
     check_standby_access(doctor);
@@ -733,7 +738,8 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
 {
     const struct doctor_settings *settings = opaque;
     struct config config;
-    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .all_links = settings->all_links, .findings.config = &config};
+    struct doctor doctor = {.cli = cli, .grid = grid, .config = &config, .all_links = settings->all_links, .compares = settings->compare,
+                            .findings.config = &config};
     if (snapshot_configure(cli, &config) != MCOMP_OK) {
         (void)findings_print(&doctor.findings, cli);
         return CLI_FAILED;
@@ -759,7 +765,8 @@ const struct command command_doctor = {
                    "processes and their folder, the last snapshot, added nodes, migrations,\n"
                    "quotas, the region directory, free memory, and whether dictionaries,\n"
                    "queues and logs are damaged, cannot grow, or have failed jobs.\n"
-                   "With two copies, also check the council, and both processes of each node.\n"
+                   "With two copies, also check the council, both processes of each node, and\n"
+                   "whether their copies were equal when they were last compared.\n"
                    "Problems come first. A cause, such as a dead machine or a full disk, has one\n"
                    "remedy, and its effects are listed under it.\n"
                    "Exits 1 if the grid is degraded or a check finds a problem; hints do not count.",

@@ -17,6 +17,7 @@ struct doctor {
     const struct config *config;
     struct mcomp *grid;
     bool all_links; /* Each node probes all others, however many there are. */
+    bool compares;  /* The nodes compare their copies first. */
     struct findings findings;
     char advice[ERR_TEXT_BYTES];       /* The result of advise(). */
     struct checked_process *processes; /* Owned. One for each node, then one for each responding standby. */

@@ -33,6 +33,7 @@ static const struct {
     [CAUSE_DNS_FAILED] = {"dns_failed", "network", "DNS failing", HEALTH_DEGRADED},
     [CAUSE_LINK_DOWN] = {"link_down", "network", "link down", HEALTH_DEGRADED},
     [CAUSE_NODE_UNAVAILABLE] = {"node_unavailable", NULL, "node unavailable", HEALTH_DOWN},
+    [CAUSE_COPIES_DIFFER] = {"copies_differ", NULL, NULL, HEALTH_DEGRADED},
     [CAUSE_RIGHTS_DIFFER] = {"rights_differ", "configuration", "other rights", HEALTH_DEGRADED},
     [CAUSE_CONFIG_FILE] = {"config_file", "configuration", "bad mcomp.cfg", HEALTH_DEGRADED},
     [CAUSE_CERTIFICATE_FILE] = {"certificate_file", "certificate", "bad certificate", HEALTH_DEGRADED},
@@ -545,6 +546,23 @@ static void check_nodes(struct grid_view *view)
                       "a server of node %" PRIu32 " has no contact with a leader of the council", i / 2);
 }
 
+static void check_differences(struct grid_view *view)
+{
+    struct node_set differing = {0};
+    char nodes[NODE_SET_TEXT_BYTES];
+    bool is_found = false;
+    for (uint32_t node = 0; node < view->survey.nodes; node++) {
+        differing.has[node] = process_survey_get_difference(&view->survey, node) != NULL;
+        is_found |= differing.has[node];
+    }
+    struct cause *cause = is_found
+                              ? add_cause(view, CAUSE_COPIES_DIFFER, NO_MACHINE, SEE_DOCTOR,
+                                          "the copies of %s were found to differ", node_set_format(&differing, nodes))
+                              : NULL;
+    if (cause)
+        cause->nodes = differing;
+}
+
 static void check_memory(struct grid_view *view)
 {
     char free_text[UNITS_TEXT_BYTES], total_text[UNITS_TEXT_BYTES], remedy[2 * ERR_TEXT_BYTES];
@@ -585,7 +603,9 @@ static const char *find_weakness(const struct grid_view *view)
     uint32_t votes[MACHINES_MAX] = {0}, present = 0;
     if (view->config->copies < 2)
         return ", because it keeps only one copy of its data";
-    if (causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_COUNCIL) | CAUSED_BY(CAUSE_RIGHTS_DIFFER),
+    if (causes_find(&view->causes,
+                    CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_COUNCIL) | CAUSED_BY(CAUSE_RIGHTS_DIFFER) |
+                        CAUSED_BY(CAUSE_COPIES_DIFFER),
                     MCOMP_NO_NODE))
         return "";
     for (uint32_t node = 0; node < view->survey.nodes; node++) {
@@ -683,6 +703,7 @@ void health_assess(struct grid_view *view)
         check_links(view, i);
     }
     check_nodes(view);
+    check_differences(view);
     check_memory(view);
     if (view->snapshot_error[0] &&
         !causes_find(&view->causes, CAUSED_BY_OUTAGE | CAUSED_BY(CAUSE_MEMORY_DELETED), MCOMP_NO_NODE))

@@ -353,6 +353,8 @@ static void put_server(FILE *out, struct server *server, struct structure_counte
     const struct figure copies[] = {
         {"mcomp_copies", "gauge", "Copies that have every acknowledged byte of the node.", status.copies},
         {"mcomp_copy_filled_bytes", "gauge", "Bytes that are equal in the second copy while it is being filled.", status.copy_filled},
+        {"mcomp_copies_differ", "gauge", "1 if a comparison has found the node's copies to differ, and no operator has chosen one since.",
+         status.comparison && status.comparison->differing_bytes > 0},
         {"mcomp_read_lease", "gauge", "1 if the node's backup grants read leases.", status.read_lease},
         {"mcomp_leased_reads_total", "counter", "Read requests answered under a lease, without a round trip to the backup.", status.leased_reads},
     };

@@ -24,6 +24,8 @@
 #include "server/process.h"
 #include "server/recovery/lost_memory.h"
 #include "server/replication/backup.h"
+#include "server/replication/comparer.h"
+#include "server/replication/difference.h"
 #include "server/replication/partner_address.h"
 #include "server/replication/primary.h"
 #include "server/request/feed.h"
@@ -70,6 +72,7 @@ struct failover {
     bool exiting;         /* The main loop is exiting. */
     ev_async row_changed; /* Signalled when the council has a newer row for this node. */
     ev_async failback_now; /* Requests an immediate failback, because copies are being switched off. */
+    ev_async switch_now;   /* Requests a switchover, because an operator has chosen the backup's copy. */
     ev_async resign;       /* The server's disk fails, hangs or has recovered. */
     ev_async hand_over;    /* The node's data is lost, and an operator has chosen the other process's older copy. */
     ev_async found_old;    /* The node's journals have proved to be old after this process was allowed to serve. */
@@ -93,6 +96,7 @@ static void exit_loop(struct failover *failover, enum mcomp_status code)
     /* stop these first: libev still runs pending watchers after ev_break() */
     ev_async_stop(failover->loop, &failover->row_changed);
     ev_async_stop(failover->loop, &failover->failback_now);
+    ev_async_stop(failover->loop, &failover->switch_now);
     ev_async_stop(failover->loop, &failover->loader_changed);
     ev_async_stop(failover->loop, &failover->resign);
     ev_async_stop(failover->loop, &failover->hand_over);
@@ -154,7 +158,9 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
                                  .unix_key = failover->listeners.unix_key,
                                  .lost = &failover->lost,
                                  .fail_back = options->side == COUNCIL_SECOND ? wake_cb : NULL,
-                                 .fail_back_arg = &failover->failback_now};
+                                 .fail_back_arg = &failover->failback_now,
+                                 .switch_over = wake_cb,
+                                 .switch_over_arg = &failover->switch_now};
     deadline_enter_work("starting the server");
     enum mcomp_status code = server_start(server, err);
     if (code != MCOMP_OK) {
@@ -423,8 +429,8 @@ static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int e
             err_set(
                 failover->err, MCOMP_FAILED_PRECONDITION,
                 "both processes of node %" PRIu32 " have bytes that the other one never saw: 'mcomp copies 1' "
-                "was left out when copies were switched off. To keep those of the second process, run 'mcompd --node %" PRIu32
-                " --reset' here; for "
+                "was left out when copies were switched off. To keep those of the second process, check with 'mcomp copies' "
+                "that it serves the node, and only then run 'mcompd --node %" PRIu32 " --reset' here; for "
                 "the others see docs/reference/recovery.md",
                 node, node));
         return;
@@ -466,8 +472,10 @@ static void switch_over(struct failover *failover)
 static void failback_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
-    /* a failback would restart this node's part of the restore */
-    if (restore_gate_has_active_restore(failover->server->node.gate) || failover->partner_state == ADDRESS_NEW) {
+    /* a failback would restart this node's part of a restore, or a repair */
+    if (restore_gate_has_active_restore(failover->server->node.gate) ||
+        comparer_is_repairing(primary_comparer(failover->server->node.primary)) ||
+        failover->partner_state == ADDRESS_NEW) {
         schedule_failback(failover, FAILBACK_POLL_S);
         return;
     }
@@ -481,6 +489,16 @@ static void failback_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int 
     if (!failover->server || !failover->row.has_backup || failover->stopping)
         return;
     log_line(LOG_INFO, "copies", "switch", "", "two copies are being switched off: the home process takes over");
+    switch_over(failover);
+}
+
+static void switch_now_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
+{
+    struct failover *failover = watcher->data;
+    if (!failover->server || !failover->row.has_backup || failover->stopping ||
+        restore_gate_has_active_restore(failover->server->node.gate)) /* the requester asks again */
+        return;
+    log_line(LOG_INFO, "copies", "switch", "", "an operator has chosen the backup's copy: the backup takes over");
     switch_over(failover);
 }
 
@@ -713,6 +731,7 @@ static enum mcomp_status start_components(struct failover *failover, struct err 
                                              .side = options->side,
                                              .changed = wake_cb,
                                              .arg = &failover->row_changed};
+    difference_load(options->config, options->node, options->side == COUNCIL_SECOND);
     enum mcomp_status code = start_journal(failover, &found, err);
     council.copy.exists = found.whole;
     council.loading =
@@ -765,6 +784,7 @@ static void init_watchers(struct failover *failover)
         failover;
     start_async(failover, &failover->row_changed, row_changed_cb);
     start_async(failover, &failover->failback_now, failback_now_cb);
+    start_async(failover, &failover->switch_now, switch_now_cb);
     start_async(failover, &failover->loader_changed, loader_changed_cb);
     start_async(failover, &failover->resign, resign_cb);
     start_async(failover, &failover->hand_over, hand_over_cb);

@@ -26,6 +26,7 @@
 #include "base/test_defects.h"
 #include "server/journal/detached.h"
 #include "server/journal/replicated.h"
+#include "server/replication/comparer.h"
 #include "server/replication/disk_watch.h"
 #include "server/replication/record_sender.h"
 #include "server/replication/resync.h"
@@ -51,7 +52,8 @@
 struct primary {
     struct receiver receiver; /* Must be first, for casts. The partner has all records before receiver.consumed. */
     struct primary_options options;
-    struct resync *resync; /* owned */
+    struct resync *resync;     /* owned */
+    struct comparer *comparer; /* owned */
     /* Held by the thread except while it sleeps. Another thread that acquires it may use the fields below. */
     pthread_mutex_t awake_lock;
     /* Owned by the replication thread until it exits. */
@@ -198,6 +200,11 @@ uint64_t primary_resynced_bytes(const struct primary *primary)
                : 0;
 }
 
+struct comparer *primary_comparer(const struct primary *primary)
+{
+    return primary->comparer;
+}
+
 /* ---- state changes; the lock is held ---- */
 
 /** Switches to ALONE, which releases all waiting replies. */
@@ -258,6 +265,16 @@ static void send_all(struct primary *primary)
     if (primary->recording && (record_sender_send(&primary->sender, feed_request_count(primary->options.feed)) ||
                                atomic_load(&primary->mode) == PARTNER_RESYNCING || atomic_load(&primary->stopping)))
         schedule_retry(primary, POLL_RECORDS_S);
+}
+
+static void update_comparer(struct primary *primary)
+{
+    enum comparer_backup backup = primary->sender.partner.compares ? COMPARER_CONNECTED : COMPARER_UNSUPPORTED;
+    if (atomic_load(&primary->mode) != PARTNER_PAIRED)
+        backup = COMPARER_NO_BACKUP;
+    else if (!primary->handshake_done || atomic_load(&primary->stopping) || is_deposed(primary))
+        backup = COMPARER_DISCONNECTED;
+    comparer_set_backup(primary->comparer, backup);
 }
 
 static void stop_recording(struct primary *primary)
@@ -420,6 +437,7 @@ static void run_state_machine(struct primary *primary)
         feed_notify(primary->options.feed);
     if (deposed || (alone && (primary->recording || ends)))
         record_sender_disconnect(&primary->sender, "the council's table has changed");
+    update_comparer(primary);
     if (may_exit(primary))
         ev_break(primary->loop, EVBREAK_ALL);
     if (deposed)
@@ -523,6 +541,9 @@ static enum mcomp_status handshake_cb(void *arg, struct err *err)
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
     enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, err);
     primary->handshake_done = code == MCOMP_OK;
+    if (primary->sender.partner.difference.bytes > 0 && difference_get().bytes == 0)
+        difference_set(&primary->sender.partner.difference);
+    update_comparer(primary);
     atomic_store(&primary->partner_grants_lease, primary->sender.partner.grants_lease);
     LOCK_GUARD(&primary->lock);
     primary->partner_has_journal = primary->sender.partner.has_journal;
@@ -569,6 +590,9 @@ static void connection_lost_cb(void *arg, const struct err *err)
     struct primary *primary = arg;
     primary->partner_rejected |= primary->handshake_done && err->code == MCOMP_FAILED_PRECONDITION;
     primary->handshake_done = false;
+    if (err->code != MCOMP_DATA_LOSS) /* do not advise a reset while the partner is unreachable */
+        atomic_store(&primary->is_behind, false);
+    update_comparer(primary);
     atomic_store(&primary->receiver.lease_until_ns, 0);
     atomic_store(&primary->partner_grants_lease, false);
     pthread_mutex_lock(&primary->lock);
@@ -737,6 +761,13 @@ static void after_poll_cb(struct ev_loop *loop)
     pthread_mutex_lock(ev_userdata(loop));
 }
 
+/** Wakes the replication thread, because the resync or the comparer has something to send. */
+static void wake_sender_cb(void *arg)
+{
+    struct primary *primary = arg;
+    ev_async_send(primary->loop, &primary->wake);
+}
+
 enum mcomp_status primary_open(struct primary **out, const struct primary_options *options, struct err *err)
 {
     struct primary *primary = aligned_alloc(_Alignof(struct primary), sizeof *primary);
@@ -763,6 +794,10 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     pthread_mutex_init(&primary->lock, NULL);
     enum mcomp_status code =
         primary->loop ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "cannot create an event loop");
+    const struct comparer_options comparer = {options->segment, options->feed, wake_sender_cb, primary};
+    if (code == MCOMP_OK)
+        code = comparer_open(&primary->comparer, &comparer, err);
+    primary->sender.comparer = primary->comparer;
     if (code == MCOMP_OK)
         code = record_sender_open(&primary->sender, primary->loop, err);
     if (code != MCOMP_OK) {
@@ -772,6 +807,7 @@ enum mcomp_status primary_open(struct primary **out, const struct primary_option
     feed_add_receiver(options->feed, &primary->receiver);
     if (options->row.has_backup)
         start_paired(primary);
+    update_comparer(primary);
     ev_set_userdata(primary->loop, &primary->awake_lock);
     ev_set_loop_release_cb(primary->loop, before_poll_cb, after_poll_cb);
     ev_async_init(&primary->wake, wake_cb);
@@ -796,15 +832,11 @@ static void *primary_main(void *arg)
     return NULL;
 }
 
-static void recorded_cb(void *arg)
-{
-    struct primary *primary = arg;
-    ev_async_send(primary->loop, &primary->wake);
-}
-
 enum mcomp_status primary_start(struct primary *primary, struct err *err)
 {
-    enum mcomp_status code = resync_start(&primary->resync, primary->options.segment, recorded_cb, primary, err);
+    enum mcomp_status code = resync_start(&primary->resync, primary->options.segment, wake_sender_cb, primary, err);
+    if (code == MCOMP_OK)
+        code = comparer_start(primary->comparer, err);
     if (code != MCOMP_OK)
         return code;
     int rc = pthread_create(&primary->thread, NULL, primary_main, primary);
@@ -824,6 +856,7 @@ void primary_stop(struct primary *primary)
 {
     if (!primary || !primary->started)
         return;
+    comparer_stop(primary->comparer); /* first, so that the backup gets the records of a repair */
     atomic_store(&primary->stopped, true);
     ev_async_send(primary->loop, &primary->wake);
     pthread_join(primary->thread, NULL);
@@ -847,6 +880,7 @@ void primary_free(struct primary *primary)
     MC_ASSERT(!primary->started);
     resync_stop(primary->resync);
     record_sender_close(&primary->sender);
+    comparer_free(primary->comparer);
     if (primary->loop)
         ev_loop_destroy(primary->loop);
     pthread_mutex_destroy(&primary->lock);

@@ -17,6 +17,7 @@
 #include "config/config.h"
 #include "core/council/table.h"
 
+struct comparer;
 struct journal_writer;
 struct primary;
 
@@ -53,7 +54,8 @@ enum primary_mode {
 MUST_CHECK enum mcomp_status primary_open(struct primary **primary, const struct primary_options *options,
                                           struct err *err);
 
-/** Starts the replication thread, which connects at once, and the resync thread. Errors: those of pthread_create(3). */
+/** Starts the replication thread, which connects at once, and the threads that resync and compare. Errors: those of
+ *  pthread_create(3). */
 MUST_CHECK enum mcomp_status primary_start(struct primary *primary, struct err *err);
 
 /** Applies a newer row; older ones are ignored. If it removes the backup, all waiting replies are released. If it names
@@ -84,7 +86,7 @@ enum primary_mode primary_mode(const struct primary *primary);
 bool primary_gets_leases(const struct primary *primary);
 
 /** Returns true if the partner is not resynced because its journal has acknowledged changes that this process lacks.
- *  Thread-safe. */
+ *  Returns false again once the partner is unreachable. Thread-safe. */
 bool primary_is_behind_partner(const struct primary *primary);
 #define PRIMARY_BEHIND_TEXT                                                                                                                           \
     "the node's other process has acknowledged changes that this one lacks, perhaps because one of them runs on an old disk: stop the process whose " \
@@ -105,6 +107,9 @@ void primary_get_partner_status(struct primary *primary, struct primary_partner_
 /** Returns how many bytes the current resync has covered, for status output. Thread-safe. */
 uint64_t primary_resynced_bytes(const struct primary *primary);
 
+/** Returns the primary's comparer, which is valid until primary_free(). */
+struct comparer *primary_comparer(const struct primary *primary);
+
 /** Processes any acknowledgements from the partner on the calling thread. For threads that busy-poll after
  *  feed_request(), which is faster than waking the replication thread. */
 void primary_poll_acks(struct primary *primary);
@@ -116,7 +121,7 @@ void primary_stop_polling(struct primary *primary);
  *  Accepts NULL, as do primary_stop() and primary_free(). */
 void primary_begin_stop(struct primary *primary);
 
-/** Stops the replication and resync threads. */
+/** Stops the threads of primary_start(). */
 void primary_stop(struct primary *primary);
 
 /** Frees the primary. No thread may still be using it. */

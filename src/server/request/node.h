@@ -41,6 +41,9 @@ struct node {
      *  with one copy. */
     void (*fail_back)(void *arg);
     void *fail_back_arg;
+    /** Asks the process to swap roles with its backup, whose copy an operator has chosen. NULL with one copy. */
+    void (*switch_over)(void *arg);
+    void *switch_over_arg;
     uint64_t base;        /* Grid address of the segment's first byte. */
     uint64_t size;        /* Segment size in bytes. */
     uint64_t max_message; /* Maximum payload in bytes: the configured limit, capped at the segment size. */

@@ -44,10 +44,25 @@ static unsigned __int128 nh_hash_update(unsigned __int128 sum, const uint8_t *by
     return sum;
 }
 
-static uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
+uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
 {
     uint64_t remaining = segment->size - (uint64_t)stripe * STRIPE_BYTES;
     return remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES;
+}
+
+static unsigned __int128 hash_data(const struct segment *segment, uint32_t stripe, uint64_t key,
+                                   struct checksum_key *words)
+{
+    expand_checksum_key(words, key);
+    return nh_hash_update(0, segment->bytes + (uint64_t)stripe * STRIPE_BYTES, stripe_length(segment, stripe),
+                          words->word);
+}
+
+struct stripe_checksum stripe_compute_data_checksum(const struct segment *segment, uint32_t stripe, uint64_t key,
+                                                    struct checksum_key *words)
+{
+    unsigned __int128 sum = hash_data(segment, stripe, key, words);
+    return (struct stripe_checksum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
 }
 
 struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key,
@@ -55,8 +70,7 @@ struct stripe_checksum stripe_compute_checksum(const struct segment *segment, ui
 {
     uint64_t offset = (uint64_t)stripe * STRIPE_BYTES, length = stripe_length(segment, stripe);
     const uint8_t *counters = (const uint8_t *)&segment->preserve.writes[offset / PAGE_BYTES];
-    expand_checksum_key(words, key);
-    unsigned __int128 sum = nh_hash_update(0, segment->bytes + offset, length, words->word);
+    unsigned __int128 sum = hash_data(segment, stripe, key, words);
     sum = nh_hash_update(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes),
                          words->word + STRIPE_BYTES / sizeof(uint64_t));
     return (struct stripe_checksum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};

@@ -25,6 +25,13 @@ MUST_CHECK bool resync_receiver_alloc(struct segment *segment);
 /** Compares a stripe with the given checksum, and records a mismatch. */
 void stripe_compare_checksum(struct segment *segment, uint32_t stripe, const struct stripe_checksum *sum);
 
+/** Returns the number of data bytes in the stripe. Only the last one may be shorter than STRIPE_BYTES. */
+uint64_t stripe_length(const struct segment *segment, uint32_t stripe);
+
+/** Like stripe_compute_checksum(), but without the page counters. */
+struct stripe_checksum stripe_compute_data_checksum(const struct segment *segment, uint32_t stripe, uint64_t key,
+                                                    struct checksum_key *words);
+
 /** Returns the stripe's current checksum. The caller must hold its permits or have exclusive use of the segment. */
 struct stripe_checksum stripe_compute_checksum(const struct segment *segment, uint32_t stripe, uint64_t key,
                                                struct checksum_key *words);

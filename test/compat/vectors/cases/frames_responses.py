@@ -82,6 +82,7 @@ def rows():
     yield from region_rows()
     yield "reclaim_result", {"id": 27, "status": "STATUS_OK", "reclaim": {"ticket": 7}}
     yield "end_copies_result", {"id": 27, "status": "STATUS_OK", "endCopies": {"done": True, "waits": "the home process is taking over"}}
+    yield "compare_copies_result", {"id": 27, "status": "STATUS_OK", "compareCopies": {"ticket": 7, "repairedBytes": 65536}}
     yield "watch_result_no_change", {"id": 23, "status": "STATUS_OK", "watch": {"segmentId": 1}}
     yield from lock_rows()
     yield from dict_rows()

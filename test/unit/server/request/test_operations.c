@@ -51,6 +51,7 @@ static const struct expected {
     {"end_clients", "end-clients", "other", false, false},
     {"reclaim", "reclaim", "other", false, true},
     {"end_copies", "end-copies", "other", false, true},
+    {"compare_copies", "compare-copies", "other", false, true},
     {"new_region_epoch", "new-region-epoch", "other", false, true},
     /* these three write their own lines to the operation log */
     {"look_up", "look-up", "other", false, true},
