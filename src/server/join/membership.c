@@ -54,12 +54,12 @@ static enum mcomp_status check_stored_count(uint32_t initial_nodes, uint32_t cou
 {
     const struct config *config = state.self.config;
     if (initial_nodes != config->nodes)
-        return err_set(
-            err, MCOMP_FAILED_PRECONDITION,
-            "node %" PRIu32 " belongs to a grid that began with %" PRIu32 " nodes, and %s says nodes = %" PRIu32
-            ": write nodes = %" PRIu32
-            ", and an added_node section for each further node. To give up its data instead, run 'mcompd --reset'",
-            state.self.node, initial_nodes, config->path, config->nodes, initial_nodes);
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "node %" PRIu32 " belongs to a grid that began with %" PRIu32
+                       " nodes, and %s says nodes = %" PRIu32 ": write nodes = %" PRIu32
+                       ", and an added_node section for each further node%s",
+                       state.self.node, initial_nodes, config->path, config->nodes, initial_nodes,
+                       config->copies > 1 ? "" : ". To give up its data instead, run 'mcompd --reset'");
     if (count > config_listed_nodes(config))
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the grid has grown to %" PRIu32 " nodes, and %s has no added_node %" PRIu32

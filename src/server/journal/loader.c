@@ -67,11 +67,11 @@ bool journal_loader_is_done(struct journal_loader *loader, bool *has_failed, str
     *has_failed = loader->problem.code != MCOMP_OK;
     /* with the cause, clients would cut off the remedy */
     if (loader->problem.code == MCOMP_DATA_LOSS && loader->config->copies > 1)
-        err_set(
-            status, MCOMP_DATA_LOSS,
-            "its journal is damaged or old (see its log). If the other process serves the node within a minute, stop this one and "
-            "run 'mcompd --node %" PRIu32 "%s --reset'. Otherwise see docs/run/recovery.md",
-            loader->options.node, loader->options.second ? " --second" : "");
+        (void)err_with_reason(status, REASON_NEEDS_SALVAGE,
+                              err_set(status, MCOMP_DATA_LOSS,
+                                      "its journal is damaged or old (see its log). If the other process serves the "
+                                      "node within a minute, 'mcomp copies' has the remedy. Otherwise see "
+                                      "docs/run/recovery.md"));
     else if (*has_failed)
         *status = loader->problem;
     else

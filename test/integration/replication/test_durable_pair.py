@@ -400,6 +400,7 @@ class Roles(unittest.TestCase):
             self.assertIn("mcompd --reset", grid.wait_for_text(HOME, "this one lacks")["copy_text"])
             self.assertTrue(grid.has_in_memory(SECOND, b"acknowledged"))
             grid.stop_side(SECOND)
+            self.assertNotIn("--reset", grid.wait_for_text(HOME, "does not follow")["copy_text"])
             grid.reset_process(1, SECOND)
             self.assertFalse(os.path.exists(grid.journal(1, SECOND)))
             grid.start_sides(SECOND)
