@@ -109,5 +109,6 @@ foreach(language Python Go Java Rust Grpcurl)
   set_tests_properties(${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endforeach()
-set_property(TEST clients-grpc-grpcurl APPEND PROPERTY LABELS long) # slow to compile, and integration-grpc_standard covers reflection
+# These are slow to compile. In CI, Python and Go use the same API, and integration-grpc_standard covers reflection.
+set_property(TEST clients-grpc-java clients-grpc-rust clients-grpc-grpcurl APPEND PROPERTY LABELS long)
 mcomp_test_costs(clients-node:500 clients-grpc-rust:400 clients-grpc-java:200 clients-grpc-go:100)
