@@ -4,8 +4,10 @@ import os
 import re
 import select
 import socket
+import sys
 import time
 
+from lib.stalls import report_repeat
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import STATUS_NAME, Closed, decode, encode, frame, take_varint, tls_context, varint
 
@@ -178,8 +180,12 @@ class Exchange:
 
 
 def late(answer):
-    """Did a round fail for want of time, as it may on a machine that is slow? The text of an error may be given as well."""
-    return bool(LATE.search(answer if isinstance(answer, str) else answer["status"] != "OK" and answer["message"] or ""))
+    """Did a round fail for want of time, as it may on a machine that is slow? The text of an error may be given as well.
+    Since callers then request another round, each late one is counted in the summary of the run."""
+    found = LATE.search(answer if isinstance(answer, str) else answer["status"] != "OK" and answer["message"] or "")
+    if found:
+        report_repeat(f"{os.path.basename(sys.argv[0])}: a snapshot round was late ({found[0]})")
+    return bool(found)
 
 
 def take_on(exchange):
