@@ -100,7 +100,7 @@ if(MCOMP_SANITIZE MATCHES address)
   list(APPEND parts fuzz) # its corpus
 endif()
 if(NOT MCOMP_SANITIZE) # the same in every build
-  list(APPEND parts faults/litmus faults/defects faults/soak faults/mixed compat/golden compat/proto compat/releases docs bench platform/web
+  list(APPEND parts faults/litmus faults/defects faults/soak faults/mixed faults/roles compat/golden compat/proto compat/releases docs bench platform/web
     platform/helm platform/release platform/trial)
   mcomp_add_test(lib-stalls ${MCOMP_PYTHON} -m lib.test_stalls)
   set_tests_properties(lib-stalls PROPERTIES TIMEOUT 900 LABELS lib ENVIRONMENT "${python_environment}")
