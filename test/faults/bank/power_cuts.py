@@ -13,7 +13,7 @@ from lib.grid import program
 FAULTS_PER_GRID = 24
 
 
-class DiskCampaign(tellers.Campaign):
+class DiskCampaign(tellers.ReplicatedCampaign):
     def __init__(self, grid, accounts, clients, seed):
         super().__init__(grid, accounts, clients, seed)
         self.faults = DiskFaults(grid, self.seed(), lambda: self.wait_for_transfers(5 * clients))
@@ -21,13 +21,12 @@ class DiskCampaign(tellers.Campaign):
     def round(self, keep=False):
         del keep
         print(f"bank: {self.faults.next()}", flush=True)
-
-    status = tellers.CopyCampaign.status
+        self.role_changes.follow_fault()
 
 
 def run(clients=4, accounts=200, faults=FAULTS_PER_GRID, seed=1):
-    """Audits after every FAULTS_PER_GRID faults, and continues on a new grid. Each acknowledged transfer must be there,
-    and each transfer is whole."""
+    """Continues on a new grid after every FAULTS_PER_GRID faults. Each acknowledged transfer must be there, and each
+    transfer is whole."""
     for first in range(0, faults, FAULTS_PER_GRID):
         begin, count = time.monotonic(), min(FAULTS_PER_GRID, faults - first)
         with DurableGrid(segment_size=tellers.K, seed=seed, longer_ms=10) as grid:

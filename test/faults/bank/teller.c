@@ -11,10 +11,12 @@
 #include <unistd.h>
 
 #define AMOUNT_MAX 1000u
+#define TRANSFERS_PER_LONG 8u
 
 static const char usage[] =
     "usage: teller open CONFIG ACCOUNTS                     make so many accounts on each node\n"
     "       teller run CONFIG ACCOUNTS CLIENTS SEED COUNTS  transfer until standard input ends; COUNTS: the file of what was begun and done\n"
+    "       teller run-long ...                             like run, but some transfers are long transactions\n"
     "       teller audit CONFIG ACCOUNTS                    touch each account, and print what they hold\n"
     "       teller audit-file FILE ACCOUNTS K NODES         print what the accounts hold in a snapshot\n";
 
@@ -95,6 +97,15 @@ static enum mcomp_status plan_writes(struct client *client, const uint64_t index
     return status;
 }
 
+/** Adds a long write on the node of this account. The server then takes long enough over the transfer to be killed in it. */
+static enum mcomp_status plan_long_write(struct client *client, uint64_t index, struct mcomp_error *error)
+{
+    static uint8_t zeros[TELLER_LONG_BYTES];
+    uint32_t of_node = client->accounts->of_node;
+    uint64_t address = account_address(client->accounts, index - index % of_node) + (uint64_t)of_node * TELLER_STRIDE;
+    return mcomp_txn_write(client->txn, address, zeros, sizeof zeros, error);
+}
+
 static void transfer(struct client *client)
 {
     uint64_t all = (uint64_t)client->accounts->nodes * client->accounts->of_node, index[2] = {chance(client, all), chance(client, all - 1)};
@@ -104,9 +115,15 @@ static void transfer(struct client *client)
     struct mcomp_txn_result result;
     bool adds = chance(client, 2) == 0;
     index[1] += index[1] >= index[0];
+    uint32_t of_node = client->accounts->of_node;
+    bool is_long = client->accounts->has_long_transfers && chance(client, TRANSFERS_PER_LONG) == 0;
+    if (is_long && chance(client, 2) == 0) /* A transaction on one node commits in another way. */
+        index[1] = index[0] - index[0] % of_node + (index[0] + 1) % of_node;
     mcomp_txn_reset(client->txn);
     enum mcomp_status status =
         adds ? plan_adds(client, index, amount, number, &error) : plan_writes(client, index, amount, old, new, &error);
+    if (status == MCOMP_OK && is_long)
+        status = plan_long_write(client, index[0], &error);
     if (status == MCOMP_OK) {
         atomic_fetch_add(&client->counts->begun, 1);
         status = mcomp_txn_commit(client->txn, TELLER_TIMEOUT_MS, &result, &error);
@@ -176,11 +193,12 @@ static bool with_grid(int argc, char **argv, struct accounts *accounts)
     accounts->nodes = mcomp_nodes(grid);
     accounts->segment_size = mcomp_segment_size(grid);
     uint32_t clients = argc == 7 ? (uint32_t)strtoul(argv[4], NULL, 10) : 0;
-    if ((uint64_t)accounts->of_node * TELLER_STRIDE > accounts->segment_size || clients > TELLER_CLIENTS_MAX)
+    uint64_t bytes = (uint64_t)accounts->of_node * TELLER_STRIDE + (accounts->has_long_transfers ? TELLER_LONG_BYTES : 0);
+    if (bytes > accounts->segment_size || clients > TELLER_CLIENTS_MAX)
         fputs("teller: that does not fit\n", stderr);
     else if (strcmp(argv[1], "open") == 0)
         done = accounts_open(grid, accounts);
-    else if (strcmp(argv[1], "run") == 0)
+    else if (argc == 7)
         done = tellers_run(grid, accounts, clients, strtoull(argv[5], NULL, 10), map_counts(argv[6]));
     else
         done = accounts_touch(grid, accounts) && audit_grid(grid, accounts);
@@ -191,7 +209,9 @@ static bool with_grid(int argc, char **argv, struct accounts *accounts)
 int main(int argc, char **argv)
 {
     struct accounts accounts = {.of_node = argc > 3 ? (uint32_t)strtoul(argv[3], NULL, 10) : 0};
-    if (accounts.of_node > 1 && ((argc == 4 && (strcmp(argv[1], "open") == 0 || strcmp(argv[1], "audit") == 0)) || (argc == 7 && strcmp(argv[1], "run") == 0)))
+    accounts.has_long_transfers = argc == 7 && strcmp(argv[1], "run-long") == 0;
+    bool runs = accounts.has_long_transfers || (argc == 7 && strcmp(argv[1], "run") == 0);
+    if (accounts.of_node > 1 && ((argc == 4 && (strcmp(argv[1], "open") == 0 || strcmp(argv[1], "audit") == 0)) || runs))
         return with_grid(argc, argv, &accounts) ? 0 : 1;
     if (accounts.of_node > 1 && argc == 6 && strcmp(argv[1], "audit-file") == 0) {
         accounts.segment_size = strtoull(argv[4], NULL, 10);

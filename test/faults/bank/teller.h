@@ -15,6 +15,7 @@
 
 #define TELLER_STRIDE 320u
 #define TELLER_BALANCE 1000u /* of each account in the beginning */
+#define TELLER_LONG_BYTES (256u << 10) /* More than inline_max, so that a worker executes the transaction. */
 #define TELLER_CLIENTS_MAX 64u
 #define TELLER_TIMEOUT_MS 120000u
 
@@ -27,6 +28,7 @@ struct account {
 struct accounts {
     uint64_t segment_size;
     uint32_t nodes, of_node;
+    bool has_long_transfers; /* Some transfers also write TELLER_LONG_BYTES, after a node's last account. */
 };
 
 /** The address of the account with this index, from 0 on, and its number. */

@@ -12,6 +12,8 @@ import time
 from lib.faults import Faults
 from lib.grid import PROGRAMS, Grid, program
 from lib.machines import Machines
+from lib.replicated import ReplicatedGrid
+from lib.role_changes import RoleChanges, fail_back
 from lib.snapshots import Exchange, directory
 from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
 
@@ -34,7 +36,8 @@ class Teller:
         self.process = None
 
     def start(self, seed):
-        self.process = subprocess.Popen([program("teller"), "run", self.grid.config, str(self.accounts), str(self.clients), str(seed), self.path],
+        command = "run-long" if isinstance(self.grid, ReplicatedGrid) else "run"
+        self.process = subprocess.Popen([program("teller"), command, self.grid.config, str(self.accounts), str(self.clients), str(seed), self.path],
                                         stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                                         env=dict(os.environ, MCOMP_LOCAL="yes" if self.number % 2 else "no"))
 
@@ -73,9 +76,12 @@ class Campaign:
         self.tellers = [Teller(grid, i, accounts, min(PER_PROCESS, clients - i * PER_PROCESS)) for i in range(-(-clients // PER_PROCESS))]
 
     def __enter__(self):
+        self.start_tellers()
+        return self
+
+    def start_tellers(self):
         for teller in self.tellers:
             teller.start(self.seed())
-        return self
 
     def __exit__(self, *_):
         for teller in self.tellers:
@@ -170,11 +176,32 @@ class Campaign:
         found = audit("audit", self.grid.config, self.accounts)
         wrong = self.faults_of(found, self.done(), self.begun())
         if wrong:
-            raise AssertionError(f"at the end: {'; '.join(wrong)}")
+            raise AssertionError(f"in the grid: {'; '.join(wrong)}")
         return found["moves"] // 2
 
 
-class CopyCampaign(Campaign):
+class ReplicatedCampaign(Campaign):
+    """The base of campaigns with copies = 2. Some transfers are long, and an audit follows each fault and failback."""
+
+    def __init__(self, grid, accounts, clients, seed):
+        super().__init__(grid, accounts, clients, seed)
+        self.role_changes = RoleChanges(grid, seed, self.verify)
+
+    def status(self):
+        served = [self.grid.status(node, self.grid.primary(node)) for node in range(self.grid.nodes)]
+        return [{name: status.get(name, 0) for name in ("prepared", "transactions_resolved")} for status in served]
+
+    def verify(self):
+        """Stops the clients for an audit."""
+        Campaign.finish(self)
+        self.start_tellers()
+
+    def finish(self):
+        fail_back(self.grid)
+        return super().finish()
+
+
+class CopyCampaign(ReplicatedCampaign):
     """The same with copies = 2, on machines that are killed, frozen and cut off, each before the next. Without snapshots."""
 
     def __init__(self, grid, accounts, clients, seed):
@@ -187,10 +214,7 @@ class CopyCampaign(Campaign):
             self.fault(None)
         else:
             print(f"bank: {self.faults.next()}", flush=True)
-
-    def status(self):
-        served = [self.grid.status(node, self.grid.primary(node)) for node in range(self.grid.nodes)]
-        return [{name: status.get(name, 0) for name in ("prepared", "transactions_resolved")} for status in served]
+            self.role_changes.follow_fault()
 
     def finish(self):
         transfers = super().finish()

@@ -33,6 +33,14 @@ static bool refused(struct client *client, const struct mcomp_error *error)
 
 /* ---- what calls want ---- */
 
+/** Returns a write that makes the operation long enough for a server to be killed in it. */
+static struct mcomp_range make_long_write(const struct operation *operation)
+{
+    static uint8_t zeros[LONG_BYTES];
+    const struct shape *shape = operation->client->shape;
+    return (struct mcomp_range){MCOMP_RANGE_WRITE, place_long_address(shape, operation->item[0].address), shape->long_bytes, zeros};
+}
+
 static size_t make_ranges(struct operation *operation)
 {
     for (size_t i = 0; i < operation->count; i++) {
@@ -41,7 +49,9 @@ static size_t make_ranges(struct operation *operation)
         operation->range[i] = (struct mcomp_range){write ? MCOMP_RANGE_WRITE : MCOMP_RANGE_READ, item->address, sizeof item->value,
                                                    write ? &item->value : &item->found};
     }
-    return operation->count;
+    if (operation->is_long)
+        operation->range[operation->count] = make_long_write(operation);
+    return operation->count + operation->is_long;
 }
 
 /** The words of a range, one behind the other, as a write wants them. Returns their length. */
@@ -66,6 +76,10 @@ static bool make_transaction(struct operation *operation, struct mcomp_error *er
             status = mcomp_txn_add(operation->txn, item->address, item->value, &item->found, error);
         else
             status = mcomp_txn_compare(operation->txn, item->address, &item->value, sizeof item->value, error);
+    }
+    if (status == MCOMP_OK && operation->is_long) {
+        struct mcomp_range write = make_long_write(operation);
+        status = mcomp_txn_write(operation->txn, write.address, write.buffer, write.length, error);
     }
     return status == MCOMP_OK || refused(operation->client, error);
 }

@@ -24,11 +24,14 @@
 #define PLACE_OPERATIONS 300u /* then the slot gets a fresh place; the border has none */
 #define PLACE_BORDER_SLOT (PLACE_SLOTS - 1)
 
+#define LONG_BYTES (256u << 10) /* More than inline_max, so that a worker executes the operation. */
+
 enum place_kind { PLACE_WORD, PLACE_NODE, PLACE_GRID, PLACE_BORDER };
 
 struct shape {
     uint64_t segment_size;
     uint32_t nodes;
+    uint64_t long_bytes; /* LONG_BYTES if some operations add a long write, else 0. Nothing reads these bytes. */
 };
 
 struct place {
@@ -42,6 +45,7 @@ struct place {
 /** What all processes of clients share, in a file. */
 struct shared {
     _Atomic uint64_t ended;              /* operations */
+    uint64_t has_long_writes;            /* The test sets this before the first client starts. */
     _Atomic uint64_t clients;            /* there ever were; their numbers */
     _Atomic uint64_t taken[PLACE_SLOTS]; /* operations begun */
 };
@@ -51,6 +55,9 @@ void place_take(struct place *place, const struct shape *shape, struct shared *s
 
 /** The i-th place that was ever used; false: there is none. */
 bool place_used(struct place *place, const struct shape *shape, const struct shared *shared, uint64_t i);
+
+/** Returns the address for a long write on the node of `address`. No place overlaps that range. */
+uint64_t place_long_address(const struct shape *shape, uint64_t address);
 
 /* ---- logs (log.c) ---- */
 
@@ -132,9 +139,10 @@ struct operation {
     struct item item[ITEMS_MAX];
     size_t count;
     struct mcomp_txn *txn;             /* owned */
-    struct mcomp_range range[ITEMS_MAX];
+    struct mcomp_range range[ITEMS_MAX + 1];
     uint64_t bytes[ITEMS_MAX];         /* of a range of several words */
     enum mcomp_status status;          /* when it has ended */
+    bool is_long;                      /* MULTI, TRANSACTION: it also has a long write, so that a worker executes it */
     bool swapped;                      /* SWAP_MANY */
     bool under_way;                    /* in a queue */
 };

@@ -20,6 +20,7 @@ from lib.faults import Faults
 from lib.grid import PROGRAMS, Grid, program
 from lib.journaled import Journaled
 from lib.machines import Machines
+from lib.role_changes import RoleChanges, fail_back
 from lib.snapshots import Exchange, directory
 from lib.waiting import PATIENCE_S, idle, wait_for_end, wait_until
 
@@ -60,6 +61,7 @@ class Campaign:
     """Rounds on one grid whose clients are at work and die."""
 
     between = BETWEEN
+    has_long_writes = False
 
     def __init__(self, grid, seed):
         self.grid, self.chance = grid, random.Random(seed)
@@ -68,7 +70,7 @@ class Campaign:
         os.mkdir(self.logs)
         self.shared = grid.path("shared")
         with open(self.shared, "wb") as file:
-            file.write(bytes(SHARED_BYTES))
+            file.write(struct.pack("<8xQ", self.has_long_writes).ljust(SHARED_BYTES, b"\0"))
         self.recorders = []
 
     def __enter__(self):
@@ -151,7 +153,27 @@ class Campaign:
         self.run("end", self.log("end"))
 
 
-class CopyCampaign(Campaign):
+class ReplicatedCampaign(Campaign):
+    """The base of campaigns with copies = 2. Some operations are long, and all words are read after each fault and failback."""
+
+    has_long_writes = True
+
+    def __init__(self, grid, seed):
+        super().__init__(grid, seed)
+        self.role_changes = RoleChanges(grid, seed, self.read_all_words)
+
+    def read_all_words(self):
+        self.run("end", self.log(f"after-fault-{self.role_changes.faults}"))
+
+    def is_through(self):
+        return True
+
+    def finish(self):
+        fail_back(self.grid)
+        super().finish()
+
+
+class CopyCampaign(ReplicatedCampaign):
     """The same with copies = 2, on machines that are killed, frozen and cut off, each before the next. Without snapshots."""
 
     between = 1000
@@ -166,9 +188,7 @@ class CopyCampaign(Campaign):
             self.kill_clients()
         else:
             print(f"history: {self.faults.next()}", flush=True)
-
-    def is_through(self):
-        return True
+            self.role_changes.follow_fault()
 
     def finish(self):
         super().finish()
@@ -193,7 +213,7 @@ class PowerCampaign(Campaign):
         return self.client_kills and self.server_kills
 
 
-class DiskCampaign(Campaign):
+class DiskCampaign(ReplicatedCampaign):
     """The same with copies = 2 and journals, during power cuts and on disks that are lost, full, slow or hung. Without snapshots."""
 
     between = 300
@@ -204,9 +224,7 @@ class DiskCampaign(Campaign):
 
     def round(self):
         print(f"history: {self.faults.next()}", flush=True)
-
-    def is_through(self):
-        return True
+        self.role_changes.follow_fault()
 
     def finish(self):
         super().finish()
@@ -248,9 +266,9 @@ def judge(checker, campaign, seed, summary):
 
 def make_grid(nodes, copies, journal, seed, read_lease=False):
     if copies == 2 and journal:
-        return DurableGrid(segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10, read_lease=read_lease)
+        return DurableGrid(segment_size="1536KiB", server=SERVER, seed=seed, longer_ms=10, read_lease=read_lease)
     if copies == 2:
-        return Machines(segment_size="1MiB", server=SERVER, read_lease=read_lease)
+        return Machines(segment_size="1536KiB", server=SERVER, read_lease=read_lease)
     if journal:
         return Journaled(nodes=nodes, segment_size="1MiB", server=SERVER, seed=seed, longer_ms=10, step_clocks=True)
     return Grid(nodes=nodes, segment_size="1MiB", snapd=True, snapshot="interval = 0 keep = 1000", server=SERVER)

@@ -25,7 +25,7 @@ static const char usage[] =
     "usage: history run CONFIG SHARED LOG CLIENTS SEED         work until standard input ends, and cut connections; LOG.N: what client N did\n"
     "       history end CONFIG SHARED LOG                      read all words that were ever used\n"
     "       history file CONFIG SHARED LOG FILE FROM UNTIL     the same from a snapshot that was taken between these two instants, in ns\n"
-    "SHARED is a file of 4096 zeros in the beginning.\n";
+    "SHARED is a file of 4096 zeros in the beginning. If its second word is 1, some operations add a long write.\n";
 
 struct thread {
     pthread_t id;
@@ -199,7 +199,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "history: %s\n", error.text);
         return 1;
     }
-    struct shape shape = {mcomp_segment_size(common.grid), mcomp_nodes(common.grid)};
+    struct shape shape = {mcomp_segment_size(common.grid), mcomp_nodes(common.grid), common.shared->has_long_writes ? LONG_BYTES : 0};
     common.shape = &shape;
     bool done;
     if (runs)

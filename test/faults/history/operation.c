@@ -7,6 +7,7 @@
 
 #define PATIENT_MS 60000u
 #define HASTY_MS 40u
+#define OPERATIONS_PER_LONG 8u
 #define STAY 16u /* operations at one place, on average */
 
 /* ---- choosing ---- */
@@ -113,6 +114,7 @@ void operation_plan(struct operation *operation)
     else /* the last three have no form that does not wait */
         operation->call = together[client_random(client, sizeof together / sizeof together[0] - (client->queue ? 3 : 0))];
     plan_call(operation);
+    operation->is_long = client->shape->long_bytes > 0 && client_random(client, OPERATIONS_PER_LONG) == 0;
     operation->timeout_ms = client_random(client, 16) == 0 ? 1 + (uint32_t)client_random(client, HASTY_MS) : PATIENT_MS;
 }
 

@@ -15,7 +15,7 @@ static enum place_kind kind_of(uint32_t slot)
 static uint64_t offset_of(const struct shape *shape, uint64_t index, uint32_t i)
 {
     static const uint32_t at[PLACE_WORDS] = {0, WORD, 60, 128, 188};
-    uint64_t half = shape->segment_size / 2, most = (half - 2 * MARGIN) / STRIDE;
+    uint64_t half = shape->segment_size / 2, most = (half - shape->long_bytes - 2 * MARGIN) / STRIDE;
     return MARGIN + index % most * STRIDE + at[i] + (i >= 3 ? half : 0);
 }
 
@@ -42,6 +42,11 @@ static void lay_out(struct place *place, const struct shape *shape, uint32_t slo
             place->address[i] = node * shape->segment_size + offset_of(shape, place->number, i);
         }
     }
+}
+
+uint64_t place_long_address(const struct shape *shape, uint64_t address)
+{
+    return address - address % shape->segment_size + shape->segment_size / 2 - shape->long_bytes;
 }
 
 void place_take(struct place *place, const struct shape *shape, struct shared *shared, uint32_t slot)
