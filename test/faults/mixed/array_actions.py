@@ -39,13 +39,19 @@ def list_pages(rows: range | list[int], values: NDArray[numpy.int64]) -> Entries
     return {row: words.tobytes() if words.any() else None for row, words in zip(rows, values)}
 
 
-def add_to_range(run: Scenario, name: str) -> None:
+def add_to_range(run: Scenario, name: str, first: int | None = None) -> None:
     pages, number = run.model[name]["pages"], run.rng.randint(1, 1000)
-    first = run.rng.randrange(pages)
+    first = run.rng.randrange(pages) if first is None else first
     rows = range(first, min(pages, first + 600))
     view = run.open(name).array()[rows.start : rows.stop]
     updates = {name: list_pages(rows, read_rows(run.model[name], rows) + number)}
     run.change("+=", updates, lambda: operator.iadd(view, number), **BATCH)
+
+
+def add_zeros(run: Scenario, name: str) -> None:
+    """Keeps the servers busy with long changes. They add nothing, because the model's bookkeeping is slow."""
+    array = run.open(name).array()
+    run.change("+= 0", {name: {}}, lambda: [operator.iadd(array, 0) for _ in range(20)], **BATCH)
 
 
 @action(5, is_data=True)
@@ -156,12 +162,10 @@ def pace_writer(run: Scenario) -> None:
         return
     run.cluster.heal()
     with run.cluster.connect(None) as admin:
-        array = run.open(name).array()
         start, taking = time.time(), run.background.submit(take_snapshot, admin)
         while not taking.done():
             add_to_range(run, name)
-            # The model's bookkeeping is slow, so most writes add nothing.
-            run.change("+= 0", {name: {}}, lambda: [operator.iadd(array, 0) for _ in range(20)], **BATCH)
+            add_zeros(run, name)
     if error := taking.result():
         if "preserve_limit" in str(error) and not run.was_disturbed(start):
             run.report(f"a snapshot failed beside a writer: {error!r}")

@@ -27,7 +27,7 @@ from lib.journaled import lose_unsynced
 from lib.network import Network
 from lib.python_client import mcomp
 from lib.stall_meter import EXITED
-from lib.waiting import PATIENCE_S, idle
+from lib.waiting import PATIENCE_S, idle, wait_until
 from model import MIB
 
 TIMEOUT_S = PATIENCE_S if case.is_short_run() else 90  # short runs share their machine with compilers
@@ -207,6 +207,35 @@ class Cluster:
         for pid, path in self.list_daemons(host).items():
             with contextlib.suppress(*EXITED):
                 os.kill(int(path.name), number if pid in pids else 0)
+
+    def list_failed_over_nodes(self) -> list[int]:
+        """Returns the nodes whose second process is the primary."""
+        processes = self.query("copies") if self.setup.has_copies else []
+        return [one["node"] for one in processes if (one["process"], one["role"]) == ("second", "primary")]
+
+    def find_server(self, node: int, *, is_second: bool) -> int:
+        """Waits until this server runs, and returns its process id."""
+
+        def find() -> int | None:
+            for path in (path for host in self.hosts for path in self.list_daemons(host).values()):
+                with contextlib.suppress(*EXITED):
+                    line = (path / "cmdline").read_text().replace("\0", " ")
+                    if re.search(rf"mcompd .*--node[ =]{node} ", line) and ("--second" in line) == is_second:
+                        return int(path.name)
+            return None
+
+        return wait_until(find, TIMEOUT_S, f"a server of node {node}")
+
+    def restart_server(self, pid: int, number: signal.Signals) -> None:
+        """Stops a server with this signal, and waits until the grid has recovered."""
+        os.kill(pid, number)
+        wait_until(lambda: not os.path.exists(f"/proc/{pid}"), TIMEOUT_S, f"the exit of process {pid}")
+        self.heal()
+
+    def fail_back(self) -> None:
+        """Returns each node to its home process now, by a planned restart of its second process."""
+        for node in self.list_failed_over_nodes():
+            self.restart_server(self.find_server(node, is_second=True), signal.SIGTERM)
 
     def _find_journals(self, host: str) -> Iterator[tuple[str, str]]:
         """Yields the undo log and the journal of each server."""

@@ -6,11 +6,14 @@ from __future__ import annotations
 import functools
 import random
 import signal
+import threading
 import time
 from collections.abc import Callable
 
 from admin_actions import ask_doctor, snapshot_under_load
+from array_actions import add_to_range, add_zeros, pick_array
 from data_actions import keep_busy
+from lib.role_changes import stop_while_busy
 from lib.waiting import idle
 from model import Atomicity, expect_state, strip_kind
 from scenario import Scenario, action
@@ -35,10 +38,7 @@ def disturb(run: Scenario, what: str, *stages: Callable[[], object], longest_s: 
         run.step(only_data=True)
         idle(0.2)
     run.failure.result()
-    run.failure = None
-    if run.cluster.setup.has_copies:
-        run.forget_past()
-    run.verify(f"after {what}")
+    run.verify_after_failure(what, fails_back=run.rng.random() < 0.5)
 
 
 def signal_daemons(run: Scenario, *numbers: signal.Signals) -> None:
@@ -52,6 +52,33 @@ def signal_daemons(run: Scenario, *numbers: signal.Signals) -> None:
 @action(4)
 def kill(run: Scenario) -> None:
     signal_daemons(run, run.rng.choice([signal.SIGKILL, signal.SIGKILL, signal.SIGTERM]))
+
+
+@action(3)
+def kill_in_long_change(run: Scenario) -> None:
+    """Kills the primary of an array while a worker adds to it. The array changes again before the failback."""
+    if not (name := pick_array(run)):
+        return
+    cluster, rng, is_killed = run.cluster, random.Random(run.rng.random()), threading.Event()
+    cluster.heal()
+    node = run.open(name).address() // cluster.setup.segment_bytes
+    pid = cluster.find_server(node, is_second=node in cluster.list_failed_over_nodes())
+
+    def kill_primary() -> None:
+        try:
+            run.log("  killing", pid, "while a worker is", "busy" if stop_while_busy(pid, "worker", rng) else "idle")
+        finally:
+            is_killed.set()
+        cluster.restart_server(pid, signal.SIGKILL)
+
+    run.log("START a kill in a long change of", name)
+    run.failure = run.background.submit(kill_primary)
+    while not is_killed.is_set():
+        add_zeros(run, name)
+    add_to_range(run, name, first=0)
+    run.failure.result()
+    run.verify_after_failure("a kill in a long change", fails_back=True)
+    run.counts["kills in long changes"] += 1
 
 
 @action(1.5)

@@ -76,6 +76,7 @@ class Scenario:
         self.has_lost_space = False  # a partial recovery can leave regions that belong to nothing
         self.background = ThreadPoolExecutor(1)
         self.failure: Future[None] | None = None  # set while a failure is being injected
+        self.awaits_failback = False
 
     def start(self) -> None:
         cluster = self.cluster
@@ -153,6 +154,23 @@ class Scenario:
 
     def verify(self, what: str) -> None:
         model.expect_state(self.read_state(), self.model.state, what=what)
+
+    def verify_after_failure(self, what: str, *, fails_back: bool) -> None:
+        """Verifies the healed grid. Unless `fails_back` is set, second processes serve on while the steps continue."""
+        self.failure = None
+        if self.cluster.setup.has_copies:
+            self.forget_past()
+        self.awaits_failback = bool(self.cluster.list_failed_over_nodes())
+        self.verify(f"after {what}")
+        if fails_back:
+            self.cluster.fail_back()
+            self.verify_if_failed_back()
+
+    def verify_if_failed_back(self) -> None:
+        if self.awaits_failback and not self.cluster.list_failed_over_nodes():
+            self.awaits_failback = False
+            self.verify("after the failback")
+            self.counts["failbacks"] += 1
 
     def can_compare(self, start: float, end: float) -> bool:
         """Returns True if the model knows this period. Counts the comparison that the caller then makes."""

@@ -52,6 +52,8 @@ MINIMUMS = {
     "bursts": 15,
     "paced snapshots": 2,
     "slow disks": 1,
+    "kills in long changes": 2,
+    "failbacks": 2,
 }
 CRASH = r"killed by signal (?!9 |15 )|op=watchdog|Sanitizer"
 
@@ -74,6 +76,8 @@ def run_steps(run: Scenario, options: argparse.Namespace) -> None:
         ACTIONS[name].function(run)
     while run.steps < options.steps and len(run.faults) < 3:
         run.step()
+        run.verify_if_failed_back()
+    run.cluster.fail_back()
     run.verify("at the end")
     ask_doctor(run)
     expect(run.cluster.search_logs(CRASH), [], "crashes")
