@@ -124,6 +124,8 @@ class KilledPrimaries(unittest.TestCase):
             while campaign.counts["kills"] < KILLS:
                 campaign.run_round(KILLS - campaign.counts["kills"])
             campaign.finish()
+            lines = [line for server in grid.past for line in server.log().splitlines()]
+            self.assertEqual([line for line in lines if "op=difference" in line], [], "a comparison of copies failed")
 
     def test_memory_with_one_io_thread(self) -> None:
         self.check(MemoryGrid, 1)
