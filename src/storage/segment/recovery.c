@@ -11,7 +11,8 @@
 static enum mcomp_status damaged(const struct segment *segment, uint64_t lane, const char *what, struct err *err)
 {
     return err_set(err, MCOMP_DATA_LOSS,
-                   "the record of the transaction in lane %" PRIu64 " of session %" PRIu64 " is damaged: %s; %srun \"mcompd --reset --config FILE --node %" PRIu32
+                   "the record of the transaction in lane %" PRIu64 " of session %" PRIu64 " is damaged: %s; %s"
+                   "run \"mcompd --reset --config FILE --node %" PRIu32
                    "%s\", which deletes the segment's bytes",
                    lane % LANES, lane / LANES, what, LAYOUT_RESET_CONDITION(atomic_load(&segment->header->needs) & LAYOUT_NEEDS_COPY),
                    segment->header->fixed.node, LAYOUT_RESET_SECOND(segment->second));

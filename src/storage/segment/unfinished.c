@@ -3,15 +3,19 @@
 
 #include "base/log.h"
 #include "base/test_defects.h"
+#include "storage/segment/changes/follow.h"
 #include "storage/segment/changes/journaled.h"
 #include "storage/segment/recovery.h"
 #include "storage/segment/redo.h"
 
-/* The header does not record whether a follower has received anything. But a follower stages each batch in the first
- * redo record, and leaves the primary's epoch there, which is a random number. A server's first writer overwrites it.
- */
-bool unfinished_is_obsolete(const struct layout_header *header, const struct backup_redo_record *first)
+/** Returns true if the memory has received another copy's data since it was last served.
+ *
+ *  The header does not record that. But a follower stages each batch in the first redo record, and leaves the primary's
+ *  epoch there, which is a random number. A server's first writer overwrites it. */
+static bool has_followed(const struct segment *segment)
 {
+    const struct layout_header *header = segment->header;
+    const struct backup_redo_record *first = (void *)redo_at(header, segment->object.base, 0);
     const struct layout_copy *copy = &header->copy;
     if (atomic_load(&copy->filling))
         return true;
@@ -19,15 +23,6 @@ bool unfinished_is_obsolete(const struct layout_header *header, const struct bac
         return false;
     uint64_t epoch = atomic_load(&copy->reign); /* briefly 0 while a follower starts another resync */
     return atomic_load(&copy->record) > 0 && (epoch == 0 || epoch == first->primary_epoch);
-}
-
-void unfinished_discard(struct segment *segment)
-{
-    struct redo_record *redo;
-    for (uint64_t i = 0; !DEFECT(REDO_OUTLIVES_RESYNC) && (redo = redo_at(segment->header, segment->object.base, i));
-         i++)
-        if (atomic_load(&redo->valid) != REDO_INVALID)
-            atomic_store(&redo->valid, REDO_INVALID);
 }
 
 static void recover_for_follower(struct segment *segment)
@@ -46,10 +41,9 @@ enum mcomp_status unfinished_resolve(struct segment *segment, bool follows, stru
     enum mcomp_status code = backup_recover_redo(segment, err);
     if (code != MCOMP_OK)
         return code;
-    bool is_obsolete =
-        unfinished_is_obsolete(segment->header, (void *)redo_at(segment->header, segment->object.base, 0));
+    bool is_obsolete = has_followed(segment);
     if (is_obsolete || (follows && DEFECT(FOLLOWER_DROPS_REDO)))
-        unfinished_discard(segment);
+        backup_discard_redo(segment);
     if (!follows)
         return recovery_run(segment, &segment->info.writes_finished, err);
     /* Received data has no unfinished changes, but may have the first pieces of a long transaction. A recovery would

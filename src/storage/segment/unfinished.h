@@ -8,19 +8,12 @@
 #ifndef STORAGE_SEGMENT_UNFINISHED_H
 #define STORAGE_SEGMENT_UNFINISHED_H
 
-#include "storage/segment/changes/follow.h"
-
-/** Returns true if the memory has received another copy's data since it was last served. `first` is the start of the
- *  first redo record. */
-bool unfinished_is_obsolete(const struct layout_header *header, const struct backup_redo_record *first);
+#include "storage/segment/internal.h"
 
 /** Finishes or discards all redo records of a segment that was just mapped. Fills the private state of transactions,
  *  which a follower must then reset. If a follower's memory is damaged, it is marked as incomplete, so that only a
  * resync makes it usable again. May be interrupted by a crash at any point. Errors: DATA_LOSS, and then no data has
  * changed. */
 MUST_CHECK enum mcomp_status unfinished_resolve(struct segment *segment, bool follows, struct err *err);
-
-/** Invalidates all redo records without applying them. */
-void unfinished_discard(struct segment *segment);
 
 #endif

@@ -4,12 +4,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/test_defects.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/resync.h"
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/copy.h"
 #include "storage/segment/redo.h"
-#include "storage/segment/unfinished.h"
 
 /* ---- validation ---- */
 
@@ -158,11 +158,20 @@ static void start_following(struct segment *segment, uint64_t primary_epoch, uin
     atomic_store(&copy->reign, primary_epoch);
 }
 
+void backup_discard_redo(struct segment *segment)
+{
+    struct redo_record *redo;
+    for (uint64_t i = 0; !DEFECT(REDO_OUTLIVES_RESYNC) && (redo = redo_at(segment->header, segment->object.base, i));
+         i++)
+        if (atomic_load(&redo->valid) != REDO_INVALID)
+            atomic_store(&redo->valid, REDO_INVALID);
+}
+
 void segment_follow(struct segment *segment, uint64_t primary_epoch, uint64_t first)
 {
     struct overflow_area *overflow = &segment->sessions.overflow;
     start_following(segment, primary_epoch, first, true);
-    unfinished_discard(segment);
+    backup_discard_redo(segment);
     for (uint32_t i = 0; i < segment->sessions.count; i++)
         atomic_store(&segment->sessions.table[i].generation, 0);
     overflow_mirror_free(overflow, 0, (uint64_t)overflow->pages * PAGE_BYTES);

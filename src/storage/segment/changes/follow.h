@@ -22,4 +22,7 @@ _Static_assert(sizeof(struct backup_redo_record) == 24, "format");
  *  header. Errors: DATA_LOSS. */
 MUST_CHECK enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err);
 
+/** Invalidates all redo records without applying them. */
+void backup_discard_redo(struct segment *segment);
+
 #endif

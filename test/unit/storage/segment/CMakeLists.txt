@@ -83,7 +83,7 @@ if(NOT MCOMP_SANITIZE)
   # The switches of base/test_defects.h also let this test act as a follower of 0.9.
   mcomp_unit_test(segment_role_steps changes/test_role_steps.c changes/change_kinds.c ${PROJECT_SOURCE_DIR}/test/faults/defects/defect.c
     ${PROJECT_SOURCE_DIR}/src/storage/segment/unfinished.c ${PROJECT_SOURCE_DIR}/src/storage/segment/changes/journaled.c
-    LINK segment_fixture mcomp_segment)
+    ${PROJECT_SOURCE_DIR}/src/storage/segment/changes/follow.c LINK segment_fixture mcomp_segment)
   target_compile_definitions(test_segment_role_steps PRIVATE MCOMP_TEST_DEFECTS)
   set_tests_properties(unit-segment_role_steps PROPERTIES TIMEOUT 1800)
   function(role_test_finds defect test pattern)
