@@ -22,6 +22,7 @@ from lib.waiting import PATIENCE, wait_until
 from lib.wire import Closed, Connection, Malformed
 
 CLONE_NEWNS = 0x20000
+SEGMENT_MIB = 16
 MEMORY = "memory"  # the subdirectory of a frozen grid with the files of /dev/shm
 
 
@@ -102,7 +103,7 @@ class FrozenGrid:
         lines = re.findall(r"(?m)^(?:added_)?node \d.*", self.config.read_text())
         return [[int(port) for port in re.findall(r' (?:second_)?address = ".*?:(\d+)"', line)] for line in lines]
 
-    def start(self, first_node: int = 0) -> None:
+    def start(self, first_node: int = 0, accept_journals: bool = False) -> None:
         """Starts the servers and snapshot processes, and waits until each node has all its copies."""
         nodes = list(enumerate(self.list_ports()))[first_node:]
         started = [
@@ -113,11 +114,22 @@ class FrozenGrid:
         ]
         for daemon in started:
             daemon.wait_notice("READY=1")
+        for node, _ in nodes if accept_journals else ():
+            wait_until(lambda node=node: self._accept_journals(node), what=f"node {node} to serve its journal")
         for node, ports in nodes:
             wait_until(
                 lambda ports=ports: len(ports) == 1 or set(map(read_role, ports)) == {PRIMARY, BACKUP},
                 what=f"two copies of node {node}",
             )
+
+    def _accept_journals(self, node: int) -> bool:
+        """Returns True if the node serves. Otherwise tells the nodes that have refused their journals to accept them."""
+        command = [program("mcomp"), "-c", self.config, "--timeout", "1s"]
+        options = {"stdin": subprocess.DEVNULL, "capture_output": True}
+        if subprocess.run([*command, "read", f"{node * SEGMENT_MIB}MiB", "1"], check=False, **options).returncode == 0:
+            return True
+        subprocess.run([*command, "recover", "--yes", "journal"], check=False, **options)
+        return False
 
     def _launch(self, name: str, node: int, second: bool) -> Daemon:
         launcher = []

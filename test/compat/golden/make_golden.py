@@ -20,9 +20,11 @@ import tempfile
 import time
 from pathlib import Path
 
-from frozen_grid import FrozenGrid, archive_of, is_at_least
+from fingerprint import fingerprint
+from frozen_grid import SEGMENT_MIB, FrozenGrid, archive_of, is_at_least
 
-from lib import releases
+from lib import redo_records, releases
+from lib.grid import SHARED_MEMORY
 from lib.waiting import wait_until
 
 # The methods of write_contents.py, and the releases that introduced their features.
@@ -56,6 +58,16 @@ GRIDS = {
     "copies": ("0.2", {"copies = 2": "0.2", 'journal = "always"': "0.4", 'defaults = "0.8"': "0.8"}),
 }
 
+UPDATED_ELEMENTS = 1 << 18  # few enough for one request
+UPDATE_PROGRAM = f"""
+import sys, mcomp
+grid = mcomp.Grid(sys.argv[1], timeout=240)
+array = grid.create_region("updated", dtype="<i4", shape=({UPDATED_ELEMENTS},), node=0).array()
+while True:
+    array += 1
+    print(flush=True)
+"""
+
 
 class Recorder:
     def __init__(self, release: str, name: str, grid: FrozenGrid) -> None:
@@ -72,7 +84,7 @@ class Recorder:
         return [item for item, since in table.items() if self.has(since)]
 
     def configure(self, added: int, snapshot: str) -> None:
-        lines = [f'grid = "{self.name}"', 'segment_size = "16MiB"', f"nodes = {self.nodes}"]
+        lines = [f'grid = "{self.name}"', f'segment_size = "{SEGMENT_MIB}MiB"', f"nodes = {self.nodes}"]
         lines += self.select(GRIDS[self.name][1])
         ports = {"address": 7100, "snapshot_address": 7200}
         if self.name == "copies":
@@ -83,13 +95,30 @@ class Recorder:
         lines.append(f'snapshot {{ {snapshot} keep = 1000 takeover = "1h" }}')
         self.grid.config.write_text("\n".join(lines) + "\n")
 
+    def build_environment(self) -> dict[str, str]:
+        client = os.path.join(releases.sources(releases.COMMITS[self.release]), "clients", "python")
+        return {**os.environ, "PYTHONPATH": f"{client}:{releases.TOP}/test"}
+
     def write(self) -> None:
         features = self.select(FEATURES | (LARGE_FEATURES if self.name == "journal" else {}))
-        client = os.path.join(releases.sources(releases.COMMITS[self.release]), "clients", "python")
         script = Path(__file__).with_name("write_contents.py")
         command = [sys.executable, script, self.grid.config, self.contents, str(self.stage), *features]
-        subprocess.run(command, env={**os.environ, "PYTHONPATH": f"{client}:{releases.TOP}/test"}, check=True)
+        subprocess.run(command, env=self.build_environment(), check=True)
         self.stage += 1
+
+    def interrupt_update(self) -> None:
+        """Suspends the server of node 0 in an update in place, which the next server must finish."""
+        segment = Path(SHARED_MEMORY, f"mcomp.{self.name}.0")
+        command = [sys.executable, "-c", UPDATE_PROGRAM, self.grid.config]
+        with subprocess.Popen(command, env=self.build_environment(), stdout=subprocess.PIPE) as client:
+            try:
+                wait_until(lambda: redo_records.try_to_suspend(segment, redo_records.UPDATE), what="an update")
+            finally:
+                client.kill()
+            count = len(client.communicate()[0]) + 1
+        contents = json.loads(self.contents.read_text())
+        contents["regions"]["updated"] = fingerprint(count.to_bytes(4, "little") * UPDATED_ELEMENTS)
+        self.contents.write_text(json.dumps(contents))
 
     def record_snapshot(self, name: str) -> None:
         path = min(self.grid.directory.rglob(name)).relative_to(self.grid.directory)
@@ -125,6 +154,8 @@ class Recorder:
         self.write()
         self.take_snapshot()
         self.write()
+        if self.name == "plain" and self.has("0.9"):
+            self.interrupt_update()
         self.freeze(signal.SIGKILL, target / "killed")
 
         periodic = 'interval = "3s" full_interval = "1h"' if self.has("0.5") else "interval = 0"

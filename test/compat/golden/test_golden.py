@@ -122,7 +122,8 @@ class GoldenTests:
             self.skipTest("two copies need libraft 0.22, which this build lacks")
         grid = self.enterContext(FrozenGrid())
         grid.thaw(source, memory)
-        grid.start()
+        # Since 0.9, a journal records which file it is. Without the memory, a copy of an open one must be accepted.
+        grid.start(accept_journals=name.endswith("killed") and not memory and is_at_least(self.release, "0.9"))
         self.assert_contents(grid, json.loads((source / "contents.json").read_text()))
         return grid
 

@@ -19,9 +19,6 @@ class Program:
     def grow(self, name, length):
         self.grid.grow_region(name, length)
 
-    def allow(self, name, key, limit, per):
-        return bool(self.grid.limiter(name, limit, per=per).allow(key))
-
     def fill(self, region, first, count):
         """Stores values of 3,900 bytes in the dictionary, queue or log of a region, with the same handle each time."""
         kind, name = region.split("/")

@@ -16,14 +16,8 @@ from lib import case
 
 PROGRAMS = ("*_user.c", "dict_reader.c", "lock_steps.c", "transfers.c")
 TESTS = ("test_*_library.py", "test_open_regions.py", "test_locks.py", "test_transfers.py")
-WORDING_CHECK = re.compile(r'!?strstr\(error\.text, "[^"\\]*"\)')  # messages may change, unlike statuses
-UPGRADE_STEPS = [
-    ("", r"longest\[\(1 << 20\) \+ 1\]", "longest[(16 << 20) + 1]"),  # the first is not too long now
-    # These use numbers as locks, or create the regions of structures themselves.
-    ("lock_steps", r"(?=    struct mcomp_lock \*previous)", "mcomp_set_strict_names(grid, 0);"),
-    ("test_locks", r'"list", (location|"64")\)', r'"list", *["--at"] * str(\1)[0].isdigit(), \1)'),
-    ("together_user", r"(?=enum mcomp_status status = mcomp_region_create)", "mcomp_set_strict_names(grid, 0);"),
-]
+WORDING_CHECK = re.compile(r'!?strstr\(error\.text, "[^"\\]*"\)(?! \+)')  # messages may change, unlike statuses
+UPGRADE_STEPS: list[tuple[str, str, str]] = []
 
 
 def find(tree: Path, patterns: tuple[str, ...]) -> list[Path]:

@@ -15,21 +15,7 @@ from lib import case
 
 GO_TEST = ("go", "test", "-v", "-count=1", "-vet=off", "-timeout=1700s")
 
-# Private names with which tests of the public API shorten or extend a timeout.
-RENAMED = {"watchPatience": "watchTimeout", "snapdLook": "snapdPollInterval"}
-
-UPGRADE_STEPS = [
-    ("", r"(?<![.\w])encodeValue\(", "new(Grid).encodeValue("),  # a private name
-    ("", r'"x", 1<<20\+1\)', '"x", valueBytesMax+1)'),  # the first is not too long now
-    ("dict_", r"time\.Nanosecond, &value", "time.Millisecond, &value"),  # a duration without a unit is refused
-    ("json_value_", r', private: "\\xff"', ""),  # data in an unexported field is refused
-    # These create the regions of structures themselves.
-    ("(?!names_)", r'\.CreateRegion(?=\([\w()]+, NewRegion\{Name: "dict[-/])', ".createWithAnyName"),
-    ("dict_sharded_|step_items_", r"\bg\.CreateRegion\(", "g.createWithAnyName("),
-    # These use the client's own allocator.
-    ("regions_", r"(?s) else if c\.Taken != nil \{.*?\n\t\t\}", ""),
-    ("names_", r'(?s)\tt\.Run\("the client takes over from an older server".*?\n\t\}\)\n', ""),
-]
+UPGRADE_STEPS: list[tuple[str, str, str]] = []
 
 
 def without_functions(source: str, names: list[str]) -> str:
@@ -52,10 +38,8 @@ class Go(ReleasedTests, unittest.TestCase):
         shutil.rmtree(package)
         shutil.copytree(TOP / "clients" / "go", package, symlinks=True, ignore=shutil.ignore_patterns("*_test.go"))
         for path, source in tests.items():
-            renamed = re.sub(
-                "|".join(RENAMED), lambda match: RENAMED[match[0]], upgrade_source(path, source, UPGRADE_STEPS)
-            )
-            path.write_text(without_functions(renamed, excluded("go")), encoding="utf-8")
+            upgraded = upgrade_source(path, source, UPGRADE_STEPS)
+            path.write_text(without_functions(upgraded, excluded("go")), encoding="utf-8")
         selection = [".", "./examples", "./otelmcomp"]
         if files:
             names = re.findall(r"(?m)^func (Test\w+)", "".join(tests[package / f"{name}_test.go"] for name in files))

@@ -13,29 +13,7 @@ from released_tests import BUILD, TOP, ReleasedTests, checkout, excluded, run, u
 from lib import case
 
 BUILT = BUILD / "clients" / "node" / "clients" / "node"
-CREATE_ANY_REGION = "((name, spec) => grid.names({}).create(name, spec))("
-UPGRADE_STEPS = [
-    ("", r"\.lock\((?=\d|MIB\b|lock\.address|(target|place), \{leaseMs: 30000)", ".lockAt("),
-    ("locks", r"\.watchLock\((target|place)\)", r'[typeof \1 === "string" ? "watchLock" : "watchLockAt"](\1)'),
-    ("locks", r'grid!\.lock\("some\+4"\),', ""),  # a name now
-    ("", r"repeat\(\(1 << 20\) \+ 1\)", "repeat((16 << 20) + 1)"),  # the first is not too long now
-    ("batches", r"Uint8Array\(\(1 << 20\) \+ 1\)", "Uint8Array((16 << 20) + 1)"),
-    ("jobs", r"repeat\(MIB \+ 1\)", "repeat(16 * MIB + 1)"),
-    ("dictionary", r"(3, \{perMs: 1e9)\}", r"\1, strict: false}"),
-    # Only Node.js 20 needed this private function, and the padded name.
-    ("unix_socket", r'!supportsAbstractNames\(\) \|\| |\.padEnd\(108, "\\0"\)|.*isOdd: true.*\n', ""),
-    # These use the client's own allocator.
-    ("regions", r"if \(vector\.taken\)", "if (false)"),
-    ("names", r"Directory\.create\((1n << 20n, 1n << 20n)", r"new Directory(\1, 16"),
-    # These create the regions of structures themselves, or erase them.
-    ("(?!names)", r'grid\.createRegion\((?="dict/)', CREATE_ANY_REGION),
-    ("dictionary", r"grid\.createRegion\((?=first|second|name)", CREATE_ANY_REGION),
-    (
-        "lib|dictionary",
-        r"await grid\.write(\(\w+, Buffer\.alloc\(Number\([\w.]+\)\).*\));",
-        r"await servers.open({protectStructures: false}).then((own) => own.write\1.finally(() => own.close()));",
-    ),
-]
+UPGRADE_STEPS: list[tuple[str, str, str]] = []
 
 
 class JavaScript(ReleasedTests, unittest.TestCase):

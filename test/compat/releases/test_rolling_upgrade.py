@@ -12,7 +12,6 @@ from running_programs import RunningPrograms
 from lib import case, releases
 from lib.differentials import next_snapshot
 from lib.durable import DurableGrid
-from lib.grid import Grid
 from lib.waiting import PATIENCE
 
 PREVIOUS = releases.COMMITS[releases.LAST]
@@ -27,10 +26,10 @@ def create_old_launcher(commit: str = PREVIOUS) -> list[str]:
 
 
 class MixedGrid(DurableGrid):
-    def __init__(self, settings: str) -> None:
+    def __init__(self) -> None:
         self.old_machines, self.old_launcher = set(MACHINES), create_old_launcher()
         snapshot = 'interval = "1s" full_interval = "1h" keep = 1000'
-        super().__init__(segment_size="32MiB", settings=settings, tls=True, snapd=True, snapshot=snapshot)
+        super().__init__(segment_size="32MiB", tls=True, snapd=True, snapshot=snapshot)
 
     def launcher_of(self, node: int, side: int) -> list[str]:
         return self.old_launcher if self.machine_of(node, side) in self.old_machines else []
@@ -46,32 +45,11 @@ class MixedGrid(DurableGrid):
         self.mcomp("copies", "--wait", PATIENCE)
 
 
-class Labels(unittest.TestCase):
-    def test_labels_fail_until_no_snapshot_process_would_delete_their_files(self) -> None:
-        with Grid(nodes=2, snapd=True, start=False) as grid:
-            grid.start()
-            for old in range(2):
-                for node in range(2):
-                    launcher = ["sh", "-c", 'shift; exec "$0" "$@"', releases.snapshot_process(PREVIOUS)]
-                    grid.snapds[node] = grid.launch_snapd(node, launcher=launcher if node == old else ())
-                    grid.snapds[node].wait_notice("READY=1")
-                grid.mcomp("snapshot", "now")
-                refusal = grid.mcomp("snapshot", "now", "--label", "best", check=False)
-                self.assertEqual(refusal.returncode, 1)
-                self.assertIn(b"labels need all snapshot processes to be upgraded", refusal.stderr)
-                self.assertIn(b"there is no label best", grid.mcomp("snapshot", "show", "best", check=False).stderr)
-                for node in range(2):
-                    grid.kill_snapd(node)
-            grid.start_snapd()
-            grid.mcomp("snapshot", "now", "--label", "best")
-            grid.mcomp("snapshot", "verify", "best")
-
-
 class RollingUpgrade(unittest.TestCase):
-    def check_upgrade_and_return(self, settings: str) -> None:
+    def test_upgrade_and_return(self) -> None:
         """No call may fail, and nothing may be lost."""
         programs = RunningPrograms(self, Path(self.enterContext(tempfile.TemporaryDirectory())))
-        with MixedGrid(settings) as grid:
+        with MixedGrid() as grid:
             with programs.run(grid.config):
                 # Each version leads the snapshots of the other, and is the primary of the other's backup.
                 for machine in (*MACHINES, *MACHINES, *reversed(MACHINES)):
@@ -81,12 +59,6 @@ class RollingUpgrade(unittest.TestCase):
             grid.cut_power(*MACHINES)
             grid.start_machines(*MACHINES)
             programs.assert_data(grid.config)
-
-    def test_with_defaults(self) -> None:
-        self.check_upgrade_and_return('defaults = "0.8"')
-
-    def test_without_defaults(self) -> None:
-        self.check_upgrade_and_return("")
 
 
 if __name__ == "__main__":

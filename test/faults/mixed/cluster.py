@@ -134,8 +134,6 @@ class Cluster:
         self.edit_config(r"^server .*", "")
         self.edit_config(r"\Z", 'server { shrink_after = "1min"  io_threads = 1 }\n')
         self.edit_config(r"\bkeep = ", 'preserve_limit = "4MiB"  keep = ')
-        if setup.starts_old:
-            self.edit_config(r"\Z", 'defaults = "0.8"\n')
 
     def edit_config(self, pattern: str, replacement: str) -> None:
         edited = self.config.with_suffix(".new")

@@ -62,7 +62,6 @@ def choose_setup(rng: random.Random, options: argparse.Namespace) -> Setup:
     is_production = rng.random() < 0.3 or options.production
     durability = options.durability or ("two-copies-journal" if is_production else rng.choice(DURABILITIES))
     has_tls, starts_old = is_production or rng.random() < 0.2, rng.random() < 0.25 and not options.no_upgrade
-    has_tls |= starts_old  # all machines share one file, and 0.8 refuses trusted_network
     setup = Setup(durability, rng.choice([1, 2, 3, 3]), rng.choice([8, 8, 8, 16]) * MIB, has_tls, False, starts_old)
     return dataclasses.replace(setup, nodes=3, has_read_lease=rng.random() < 0.4) if setup.has_copies else setup
 

@@ -16,7 +16,7 @@ COMMANDS = {
     "python": "python3 /clients/counter-python.py",
     "go": "/clients/counter-go",
     "javascript": "node /clients/counter-javascript.mjs",
-    "python-0.8": "env PYTHONPATH=/clients/python-released python3 /clients/counter-python.py",
+    "python-released": "env PYTHONPATH=/clients/python-released python3 /clients/counter-python.py",
 }
 
 

@@ -15,7 +15,7 @@ import languages
 from lib import releases
 
 TOP = Path(releases.TOP)
-RELEASE = releases.COMMITS["0.8"]
+RELEASE = releases.COMMITS[releases.LAST]
 CURRENT_IMAGE = "mcomp-test:current"
 RELEASED_IMAGE = "mcomp-test:released"
 CLIENT_IMAGE = "mcomp-test:clients"
