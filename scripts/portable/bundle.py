@@ -18,6 +18,7 @@ FROM_SOURCES = {
     "bin/mcomp-setup": "src/cli/run/mcomp-setup",
     "share/mcomp/install": "scripts/portable/install",
     "share/mcomp/check-services.sh": "src/cli/run/check-services.sh",
+    "share/mcomp/prepare-upgrade.sh": "src/cli/run/prepare-upgrade.sh",
     "share/mcomp/mcomp.service": "docs/mcomp.service",
     "share/mcomp/mcomp.logrotate": "debian/mcomp.logrotate",
     "share/mcomp/mcomp.cfg": "mcomp.cfg",

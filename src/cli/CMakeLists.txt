@@ -11,6 +11,7 @@ set_target_properties(mcomp_command PROPERTIES OUTPUT_NAME mcomp)
 target_link_libraries(mcomp_command PRIVATE mcomp_cli mcomp_flags)
 install(TARGETS mcomp_command RUNTIME)
 install(PROGRAMS run/mcomp-setup TYPE BIN)
+install(PROGRAMS run/prepare-upgrade.sh DESTINATION ${CMAKE_INSTALL_DATADIR}/mcomp)
 
 # Completion comes from the program's own tables.
 foreach(shell bash zsh)

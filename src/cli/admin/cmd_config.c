@@ -13,6 +13,7 @@
 #include "config/endpoint.h"
 #include "config/exposure.h"
 #include "config/patterns.h"
+#include "storage/segment/segment.h"
 
 struct config_settings {
     const char *file, *installed, *listen;
@@ -159,6 +160,22 @@ static enum cli_exit fail(const struct cli *cli, struct texts *texts, const stru
     return CLI_FAILED;
 }
 
+/** Fails if a segment on this machine has a redo record that a server of 0.9 would apply to newer data. An upgrade triggers that, since it makes backups
+ *  take over. Skips the segments that this user cannot read. */
+static enum mcomp_status check_backups(const struct config *config, struct err *err)
+{
+    for (uint32_t i = 0; config->copies > 1 && i < 2 * config_listed_nodes(config); i++) {
+        struct segment_found found;
+        if (segment_find(config->grid, i / 2 | (i % 2 ? SEGMENT_SECOND : 0), &found, NULL) == MCOMP_OK && found.has_stale_redo)
+            return err_set(err, MCOMP_FAILED_PRECONDITION,
+                           "this machine's backup of node %" PRIu32 " holds an old write, which version 0.9 would apply to newer data when it takes over. "
+                           "Before you upgrade or restart any machine, run share/mcomp/prepare-upgrade.sh from the new package or tarball as root "
+                           "on all of them: see \"Upgrading\" in docs/run/upgrade.md",
+                           i / 2);
+    }
+    return MCOMP_OK;
+}
+
 static enum cli_exit check(const struct cli *cli, const char *path, const char *installed, const struct config_endpoint *listen_at, struct texts *texts)
 {
     struct config config = {0};
@@ -168,6 +185,8 @@ static enum cli_exit check(const struct cli *cli, const char *path, const char *
         status = rollback_check_file(installed, &config, &err);
     if (status == MCOMP_OK)
         status = exposure_check(&config, listen_at, &err);
+    if (status == MCOMP_OK)
+        status = check_backups(&config, &err);
     char advice[ERR_TEXT_BYTES];
     if (status == MCOMP_OK && !cli->json)
         config_print(&config, texts->result);

@@ -3,8 +3,9 @@
 # usage: check-services.sh NEW INSTALLED [--convert]
 #
 # NEW and INSTALLED are the programs mcomp of two releases. Fails if the new release would refuse to start one of this
-# machine's running or enabled services, or would refuse a connected client. With --convert, mcomp.service must be able to
-# replace the separate services. The package and the tarball run this before an upgrade changes anything.
+# machine's running or enabled services, or would refuse a connected client, or if a backup needs prepare-upgrade.sh. With
+# --convert, mcomp.service must be able to replace the separate services. The package and the tarball run this before an upgrade
+# changes anything.
 set -ef
 mcomp=$1 installed=$2 option=${3:-}
 DEFAULTS=/etc/default/mcomp
@@ -69,8 +70,8 @@ check_unit() (
     parse_command "$1"
     [ -e "$config" ] || [ "$(get_property "$1" ActiveState)" = active ] || return 0 # enabled, but never set up
     problems=$("$mcomp" config check ${listen:+--listen "$listen"} "$config" 2>&1 >/dev/null) || refuse "$problems" \
-        "Nothing was changed, because the new version would refuse to start $1." \
-        "Correct $config, and repeat the upgrade at once: the old version cannot restart with settings that it does not know."
+        "Nothing was changed, because $1 failed the check of the new version. Correct the cause, and repeat the upgrade." \
+        "If you edit $config, repeat it at once: the old version cannot restart with settings that it does not know."
     check_clients
 )
 

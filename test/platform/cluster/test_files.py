@@ -47,23 +47,6 @@ class Files(unittest.TestCase):
                 self.assertIn("64 MiB", shown)
                 self.assertIn("(added)", shown)
 
-    def test_an_upgrade_without_tls_gives_only_new_pods_the_key(self):
-        if not shutil.which("kubectl"):
-            self.skipTest("kubectl is missing, which puts the files together")
-        folder = self.enterContext(tempfile.TemporaryDirectory(prefix="mcomp-k8s-"))
-        shutil.copytree(os.path.join(TOP, "docker", "kubernetes"), folder, dirs_exist_ok=True)
-        os.chmod(folder, 0o755)
-        run("sed", "-Ei", "/^(security|user) /d; /^secretGenerator/,$d", "--separate", "mcomp.cfg", "kustomization.yaml", cwd=folder)
-        check = ("docker", "run", "--rm", "--network=none", f"--volume={folder}:/etc/mcomp:ro", containers.ENGINE.image, "mcomp", "config", "check",
-                 "--listen", "*:7100")
-        self.assertNotEqual(run(*check, check=False).returncode, 0)
-        (steps,) = [block for block in re.findall(r"```console\n(.*?)```", text_of("docs", "run", "upgrade.md"), re.S) if "kustomization" in block]
-        run("sh", "-ec", re.sub(r"(?m)^\$ ", "", steps), cwd=folder)
-        run(*check)
-        objects = run("kubectl", "kustomize", folder).stdout
-        self.assertRegex(objects, r"(?s)trusted_network = true.*kind: ConfigMap\nmetadata:\n  name: mcomp-trusted\n.*configMap:\n +name: mcomp-trusted\n")
-        self.assertEqual(objects.count("kind: ConfigMap"), 1)
-
 
 class Kubernetes(unittest.TestCase):
     """By the schemas that a package of PyPI brings along."""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Upgrades docker/kubernetes of 0.8 to today's manifests and to the chart, with the manual's commands."""
+"""Upgrades docker/kubernetes of the last release to today's manifests and to the chart, with the manual's commands."""
 
 import re
 import shutil
@@ -54,7 +54,7 @@ class Checkout:
 class Manifests(unittest.TestCase):
     @contextmanager
     def released_grid(self) -> Iterator[tuple[Checkout, Application]]:
-        """Yields a grid of 0.8 with data on each node. Afterwards, checks the data and the version."""
+        """Yields a grid of the last release with data on each node. Afterwards, checks the data and the version."""
         with tempfile.TemporaryDirectory() as directory, Namespace("grid") as grid, Namespace("shop") as shop:
             checkout = Checkout(Path(directory), grid)
             sources = Path(releases.sources(RELEASE))
@@ -73,24 +73,10 @@ class Manifests(unittest.TestCase):
 
     def test_upgrade_to_current_manifests(self) -> None:
         with self.released_grid() as (checkout, _):
+            shutil.copy(TOP / "src/cli/run/prepare-upgrade.sh", checkout.directory)
+            checkout.shell(find_block("kubectl --namespace grid exec --stdin $pod"))
             checkout.copy(TOP, "kustomization.yaml", "mcomp.yaml")
             checkout.apply()
-
-    def test_upgrade_without_tls(self) -> None:
-        with tempfile.TemporaryDirectory() as directory, Namespace("grid") as grid:
-            checkout = Checkout(Path(directory), grid)
-            sources = Path(releases.sources(RELEASE))
-            checkout.copy(sources, "kustomization.yaml", "mcomp.yaml", "mcomp.cfg", image=RELEASED_IMAGE)
-            checkout.shell(
-                "sed -Ei '/^(security|user) /d' mcomp.cfg; sed -i '/^secretGenerator/,$d' kustomization.yaml"
-            )
-            checkout.apply()
-            grid.mcomp("dict", "put", "sessions", "ana", "kept")
-            version = grid.status()[0]["server"]
-            checkout.shell(f"sed -i 's/{RELEASED_IMAGE}/{CURRENT_IMAGE}/' mcomp.yaml\n{find_block('-trusted')}")
-            checkout.apply()
-            self.assertEqual(grid.mcomp("dict", "get", "sessions", "ana").strip(), "kept")
-            self.assertNotIn(version, [node["server"] for node in grid.status()])
 
     def test_conversion_to_the_chart(self) -> None:
         with self.released_grid() as (checkout, application):

@@ -34,7 +34,8 @@ upgrade_tarballs() {
     writer=$!
     for host in 10.0.0.{1,2,3}; do
         on "$host" sh -ec 'cp -r /packages/mcomp-*/ /tmp/next; cd /tmp/next; touch next; sha256sum next >>share/mcomp/SHA256SUMS
-            sudo bin/mcomp-setup --install; cd /; rm -r /tmp/next; sudo mcomp copies --wait 4min >/dev/null'
+            sudo sh share/mcomp/prepare-upgrade.sh; sudo bin/mcomp-setup --install
+            cd /; rm -r /tmp/next; sudo mcomp copies --wait 4min >/dev/null'
         ! on "$host" sh -c 'cat /proc/[0-9]*/maps 2>/dev/null; true' | grep '/opt/mcomp/.*deleted' || wrong "an old program still runs"
     done
     touch stop
