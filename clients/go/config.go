@@ -59,8 +59,8 @@ type Config struct {
 	// Else it is used, with its zeros.
 	SameMemory bool
 
-	// With RetryWrites, Write and Multi also send again what was sent on a connection that is lost now, as they do with reads. That is for bytes that nobody
-	// else writes meanwhile: a repetition may undo what others have written since, and the first one may still happen after it.
+	// With RetryWrites, Write, Region.Write and Multi also send again what was sent on a connection that is lost now, as they do with reads. That is for bytes
+	// that nobody else writes meanwhile: a repetition may undo what others have written since, and the first one may still happen after it.
 	RetryWrites bool
 
 	// UnprotectStructures allows writes by address inside dictionaries, queues and logs.

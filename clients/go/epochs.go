@@ -142,6 +142,12 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) (err error)
 	defer admitted.end(&err)
 	retry := r.grid.newRetrier(op)
 	defer retry.close()
+	isRepeated := false // an unanswered attempt may have written some bytes
+	defer func() {
+		if isRepeated {
+			err = markUnknown(err, op, item)
+		}
+	}()
 	for left := []Item{item}; len(left) > 0; {
 		part := left[0]
 		if err := r.confirm(ctx, part.address, part.length()); err != nil {
@@ -158,11 +164,13 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) (err error)
 		}
 		var again []Item // ranges to retry because their node's epoch has changed
 		for _, span := range old.Spans {
-			if span.Outcome == Maybe { // the write also lost its connection, so it must not be retried
+			// A write that also lost its connection may have happened. A failover causes both.
+			if span.Outcome == Maybe && !r.grid.config.RetryWrites {
 				old.Status = Unavailable
 				return old
 			}
-			if span.Outcome == NotDone {
+			isRepeated = isRepeated || span.Outcome == Maybe
+			if span.Outcome != Done {
 				again = append(again, Item{kind: part.kind, address: span.Address, data: part.data[span.Address-part.address:][:span.Length]})
 			}
 		}
@@ -174,6 +182,16 @@ func (r *Region) transfer(ctx context.Context, op string, item Item) (err error)
 		}
 	}
 	return nil
+}
+
+// markUnknown returns a copy of err that reports the outcome of the whole item as unknown.
+func markUnknown(err error, op string, item Item) error {
+	var failure *Error
+	if !errors.As(err, &failure) {
+		return err
+	}
+	items := []Item{item}
+	return failure.of(op, items, noteAll(items, Maybe))
 }
 
 // Fence returns items that make a transaction fail with a CompareError if the region no longer exists.

@@ -80,6 +80,7 @@ struct piece {
     bool owned;
     bool changes; /* MULTI, RECOVER: as last sent, it changes something at the node */
     bool has_crc;
+    bool was_lost; /* an earlier attempt was sent and not answered, so the node may have executed it */
     union {
         struct {
             uint64_t address;

@@ -158,6 +158,8 @@ static void note_outcome(const struct piece *piece, enum mcomp_outcome outcome)
     const struct op *op = piece->op;
     if (!op->failure || piece->length == 0)
         return;
+    if (piece->was_lost)
+        outcome = MCOMP_MAYBE;
     if (!op->multi) {
         span_add(&op->failure->notes, piece->range.address - op->range.address, piece->length,
                  operations[piece->kind].changes ? outcome : MCOMP_NOT_DONE);

@@ -75,6 +75,7 @@ struct piece *piece_split(struct piece *rest, uint64_t bytes)
     TAILQ_REMOVE(&op->pieces, front, of_op); /* keep the operation's pieces in address order */
     TAILQ_INSERT_BEFORE(rest, front, of_op);
     front->length = bytes;
+    front->was_lost = rest->was_lost;
     if (op->multi) {
         front->multi = rest->multi;
         struct split_slice slice = piece_slice(rest);

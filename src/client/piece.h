@@ -47,7 +47,7 @@ static inline struct piece *piece_alloc(struct slots *slots, struct op *op, stru
     piece->length = 0;
     piece->state = PIECE_WAITING;
     piece->kind = (uint8_t)kind;
-    piece->owned = piece->changes = piece->unanswerable = piece->has_crc = false;
+    piece->owned = piece->changes = piece->unanswerable = piece->has_crc = piece->was_lost = false;
     /* `range` is the union's largest member; other fields are set before use */
     piece->range.address = piece->range.zeros = 0;
     piece->range.data = NULL;

@@ -73,8 +73,9 @@ export interface GridOptions extends Certificates {
     /** A node that has lost its memory since this grid first reached it, and so all that was written there, is refused with FAILED_PRECONDITION. Default: it
      *  is used, with its zeros. */
     sameMemory?: boolean | undefined;
-    /** {@link Grid.write}, and {@link Grid.multi} without reads, send again what was not answered when a connection is lost. What others wrote there in the
-     *  meantime is then overwritten, so use it for bytes that only you write. {@link Grid.writeAtomic} needs no such option. Default: they fail. */
+    /** {@link Grid.write}, {@link Region.write}, and {@link Grid.multi} without reads, send again what was not answered when a connection is lost. What others
+     *  wrote there in the meantime is then overwritten, so use it for bytes that only you write. {@link Grid.writeAtomic} needs no such option.
+     *  Default: they fail. */
     retryWrites?: boolean | undefined;
     /** Pass false to allow writes by address inside dictionaries, queues and logs. */
     protectStructures?: boolean | undefined;

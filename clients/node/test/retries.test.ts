@@ -32,6 +32,26 @@ function dropResponse(grid: Grid, other: Grid, action: () => Promise<unknown>): 
     });
 }
 
+/** Drops the response to the next write, runs `action`, and only then lets the client see a lost connection. */
+async function loseWriteResponse(grid: Grid, action: () => Promise<unknown>): Promise<void> {
+    const conn = grid["context"].conn(0),
+        take = conn["takeResponse"].bind(conn),
+        onLost = conn["onLost"].bind(conn);
+    disableProbe(grid);
+    await new Promise<void>((resolve) => {
+        conn["takeResponse"] = (response) => {
+            if (response.result.case !== "write") return take(response);
+            conn["takeResponse"] = take;
+            resolve();
+            return true;
+        };
+    });
+    conn["onLost"] = () => {};
+    await action();
+    conn["onLost"] = onLost;
+    onLost({status: "UNAVAILABLE", text: "the test has cut the connection"});
+}
+
 describe("when regions change", () => {
     const shared = TestGrid.shared({nodes: 1, segment_size: "16MiB"});
 
@@ -95,6 +115,37 @@ describe("when regions change", () => {
             }),
         );
     }
+
+    test(
+        "with retryWrites, an unanswered write is repeated in a new epoch, unless its region was dropped",
+        shared(async (other, servers) => {
+            const grid = await servers.open({retryWrites: true});
+            try {
+                const region = await grid.createRegion("data", {length: 3}),
+                    read = async () => (await other.read(region.info.address, 3)).toString();
+                await region.write(0, Buffer.from("old"));
+                const restart = async () => {
+                    await other.write(region.info.address, Buffer.from("old"));
+                    await servers.do("kill", 0);
+                    await servers.do("start", 0);
+                };
+                await Promise.all([loseWriteResponse(grid, restart), region.write(0, Buffer.from("new"))]);
+                assert.equal(await read(), "new");
+
+                const recreate = async () => {
+                    await other.dropRegion("data");
+                    await other.createRegion("data", {length: 3});
+                };
+                const [, error] = await Promise.all([
+                    loseWriteResponse(grid, recreate),
+                    failure(region.write(0, Buffer.from("bad"))),
+                ]);
+                assert.deepEqual([error.status, error.isOutcomeUnknown, await read()], ["NOT_FOUND", true, "\0\0\0"]);
+            } finally {
+                await grid.close();
+            }
+        }),
+    );
 
     test(
         "a transaction is retried even if another call has already verified the new epoch",

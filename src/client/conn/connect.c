@@ -469,6 +469,7 @@ static void sort_out(struct conn *conn, struct piece *piece, bool unbegun, const
 {
     conn->under_way--;
     conn->under_way_bytes -= piece->length;
+    piece->was_lost |= !unbegun;
     if (piece->state == PIECE_GHOST)
         piece_free(&conn->queue->slots, piece);
     else if (piece->op->role->lost)

@@ -11,6 +11,7 @@
 #include "client/regions/policy.h"
 #include "client/regions/range.h"
 #include "client/regions/remote.h"
+#include "client/span.h"
 #include "mcomp_txn.h"
 
 /* ---- invalidating handles ---- */
@@ -154,25 +155,30 @@ enum mcomp_status region_open_verified(struct mcomp *grid, const char *name, str
 /** A read or write with a deadline. */
 struct transfer_params {
     bool write;
+    bool is_repeated; /* an unanswered attempt may have written some bytes */
     uint64_t deadline_ns;
     struct mcomp_error *error; /* never NULL */
 };
 
-static enum mcomp_status transfer(struct mcomp_region *region, const struct transfer_params *params, uint64_t address,
+static enum mcomp_status transfer(struct mcomp_region *region, struct transfer_params *params, uint64_t address,
                                   uint8_t *data, uint64_t length);
 
-/** Retries the parts of a transfer that nodes rejected because their epoch had changed. */
-static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const struct transfer_params *params,
+/** Retries the parts of a transfer that nodes rejected because their epoch had changed. Repeats unanswered
+ *  writes only with retry_writes. */
+static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, struct transfer_params *params,
                                               uint64_t address, uint8_t *data)
 {
     const struct mcomp_error failed = *params->error;
+    const bool may_repeat = region_io_retries_writes(region->grid);
+    for (uint32_t i = 0; i < failed.span_count; i++)
+        params->is_repeated |= failed.spans[i].outcome == MCOMP_MAYBE && may_repeat;
     if (region_io_check_retry(params->deadline_ns, REGIONS_KEPT_CHANGING, params->error) != MCOMP_OK) {
         params->error->span_count = failed.span_count;
         return params->error->status;
     }
     for (uint32_t i = 0; i < failed.span_count; i++) {
         const struct mcomp_span *span = &failed.spans[i];
-        if (span->outcome == MCOMP_MAYBE) { /* a write whose connection was lost must not be repeated */
+        if (span->outcome == MCOMP_MAYBE && !may_repeat) {
             *params->error = failed;
             return params->error->status = MCOMP_UNAVAILABLE;
         }
@@ -186,7 +192,7 @@ static enum mcomp_status retry_rejected_spans(struct mcomp_region *region, const
     return MCOMP_OK;
 }
 
-static enum mcomp_status transfer(struct mcomp_region *region, const struct transfer_params *params, uint64_t address,
+static enum mcomp_status transfer(struct mcomp_region *region, struct transfer_params *params, uint64_t address,
                                   uint8_t *data, uint64_t length)
 {
     uint32_t first = node_of(region, address), last = node_of(region, address + length - 1);
@@ -211,10 +217,13 @@ static enum mcomp_status transfer_with_timeout(struct mcomp_region *region, bool
                                                uint64_t length, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    const struct transfer_params params = {.write = write,
-                                           .deadline_ns = region_io_deadline_ns(region->grid, timeout_ms),
-                                           .error = error ? error : &local_error};
-    return length == 0 ? MCOMP_OK : transfer(region, &params, address, data, length);
+    struct transfer_params params = {.write = write,
+                                     .deadline_ns = region_io_deadline_ns(region->grid, timeout_ms),
+                                     .error = error ? error : &local_error};
+    enum mcomp_status status = length == 0 ? MCOMP_OK : transfer(region, &params, address, data, length);
+    if (status != MCOMP_OK && params.is_repeated)
+        span_build_all(params.error, &(struct span_range){address, length}, 1, MCOMP_MAYBE);
+    return status;
 }
 
 static bool try_direct_read(const struct mcomp_region *region, uint64_t address, void *buffer, uint64_t length)

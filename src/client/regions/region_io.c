@@ -118,6 +118,11 @@ enum mcomp_status region_io_transfer(struct mcomp *grid, bool write, uint64_t ad
     return call_sync(grid, &submission, timeout_ms, NULL, error);
 }
 
+bool region_io_retries_writes(const struct mcomp *grid)
+{
+    return grid->retry_writes;
+}
+
 enum mcomp_status region_io_transfer_async(struct mcomp_queue *queue, bool write, uint64_t address, void *data,
                                            uint64_t length, const struct region_epoch *epochs, uint32_t timeout_ms,
                                            mcomp_callback callback, void *arg, struct mcomp_error *error)

@@ -67,6 +67,9 @@ MUST_CHECK enum mcomp_status region_io_transfer(struct mcomp *grid, bool write, 
                                                 uint64_t length, const struct region_epoch *epochs, uint32_t timeout_ms,
                                                 struct mcomp_error *error);
 
+/** Returns the option retry_writes. */
+bool region_io_retries_writes(const struct mcomp *grid);
+
 /** Asynchronous version of region_io_transfer(). */
 MUST_CHECK enum mcomp_status region_io_transfer_async(struct mcomp_queue *queue, bool write, uint64_t address,
                                                       void *data, uint64_t length, const struct region_epoch *epochs,

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A scripted client that keeps a region open while the grid changes, for test_open_regions.py:
  *
- *      region_user CONFIG NAME
+ *      region_user CONFIG NAME [retry]
  *
+ *  `retry` sets the option retry_writes.
  *  Runs one command for each line of standard input. Prints "OK" and the result, or a status name and an error message.
  *
  *      write TEXT     Writes to the start of the region. `queue TEXT` does that through a call queue.
@@ -174,7 +175,8 @@ int main(int argc, char **argv)
     struct mcomp_region *region;
     struct mcomp_error error = {0};
     char line[4096];
-    if (argc != 3 || mcomp_open(&grid, argv[1], NULL, &error) != MCOMP_OK ||
+    const struct mcomp_options options = {.retry_writes = argc > 3};
+    if (argc < 3 || mcomp_open(&grid, argv[1], &options, &error) != MCOMP_OK ||
         mcomp_region_open(grid, argv[2], &region, TIMEOUT_MS, &error) != MCOMP_OK) {
         fprintf(stderr, "%s\n", error.text);
         return 1;

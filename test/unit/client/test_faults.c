@@ -459,6 +459,11 @@ static void writes_are_repeated_on_request(void **state)
     fake_server_peek(fixture.fake.servers[0], 64, there, sizeof there);
     assert_memory_equal(there, data, sizeof data);
     assert_int_equal(fake_server_requests(fixture.fake.servers[0]), 6);
+
+    /* The first attempt may have happened, although the second is refused. */
+    SCRIPT(0, {.action = FAKE_DROP_AFTER}, {.action = FAKE_STATUS, .status = MCOMP_PERMISSION_DENIED});
+    assert_int_equal(mcomp_write(grid, 0, data, sizeof data, 0, &fixture.error), MCOMP_PERMISSION_DENIED);
+    assert_span(&fixture.error, 0, 0, sizeof data, MCOMP_MAYBE);
     mcomp_close(grid);
 }
 

@@ -187,28 +187,37 @@ export class Region {
         options: CallOptions,
     ): Promise<void> {
         const timed = startCall(options, this.defaultMs);
-        let retries: Retries | undefined;
-        for (let parts = [{address, length: data.length, data}], part; (part = parts.pop());) {
-            const {address: at, data} = part;
-            if (!this.isUsable(part)) await this.checkRanges([part], timed);
-            try {
-                await this.grid.transfer(Kind, at, data, timed, this.epochs);
-            } catch (error) {
-                if (!hasStatus(error, "ABORTED")) throw error;
-                const {message: text, node, ranges} = error;
-                if (error.isOutcomeUnknown)
-                    // the write also lost its connection, so it must not be retried
-                    throw new McompError({status: "UNAVAILABLE", text, node, ranges});
-                parts = ranges
-                    .filter(({outcome}) => outcome === "notDone")
-                    .map(({address: from, length}) => ({
-                        address: from,
-                        length: Number(length),
-                        data: data.subarray(Number(from - at), Number(from - at + length)),
-                    }))
-                    .concat(parts);
-                await (retries ??= new Retries(this.context, timed, this.defaultMs)).pause(error);
+        let retries: Retries | undefined,
+            isRepeated = false; // an unanswered attempt may have written some bytes
+        try {
+            for (let parts = [{address, length: data.length, data}], part; (part = parts.pop());) {
+                const {address: at, data} = part;
+                if (!this.isUsable(part)) await this.checkRanges([part], timed);
+                try {
+                    await this.grid.transfer(Kind, at, data, timed, this.epochs);
+                } catch (error) {
+                    if (!hasStatus(error, "ABORTED")) throw error;
+                    const {message: text, node, ranges} = error;
+                    // A write that also lost its connection may have happened. A failover causes both.
+                    if (error.isOutcomeUnknown && !this.context.retryWrites)
+                        throw new McompError({status: "UNAVAILABLE", text, node, ranges});
+                    isRepeated ||= error.isOutcomeUnknown;
+                    parts = ranges
+                        .filter(({outcome}) => outcome !== "done")
+                        .map(({address: from, length}) => ({
+                            address: from,
+                            length: Number(length),
+                            data: data.subarray(Number(from - at), Number(from - at + length)),
+                        }))
+                        .concat(parts);
+                    await (retries ??= new Retries(this.context, timed, this.defaultMs)).pause(error);
+                }
             }
+        } catch (error) {
+            if (!isRepeated || !(error instanceof McompError)) throw error;
+            const {status, message: text, node, cause} = error,
+                ranges = [{address, length: BigInt(data.length), outcome: "unknown"} as const];
+            throw new McompError({status, text, node, cause, ranges});
         }
     }
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import bisect
 import contextlib
+import copy
 import dataclasses
 import functools
 import time
@@ -17,7 +18,7 @@ from .._base.wire import WORD_BYTES
 from .._conn.ops import Epochs
 from .._structures.single_flight import run_shared
 from .._txn.plan import WAIT_MAX_S
-from ..errors import Aborted, CompareFailed, NotFound, Status, TimedOut, make_error
+from ..errors import Aborted, CompareFailed, Error, NotFound, Outcome, Span, Status, TimedOut, make_error
 from . import calls
 from .calls import Call, Items, Swap, move, multi, read, status
 from .region_requests import check_visible
@@ -143,22 +144,32 @@ def transfer(
     region: RegionBase, extents: Buffers, write: bool, prepared: PreparedTransfer | None = None
 ) -> Steps[None]:
     """Reads or writes ranges of a region. Raises NotFound if it no longer exists."""
-    retries = NO_RETRIES
-    while extents:
-        ranges = prepared.extents if prepared else [(address, len(view)) for address, view in extents]
-        epochs = get_cached_epochs(region, ranges) or (yield from confirm(region, ranges))
-        try:
-            call = prepared.call(epochs) if prepared else transfer_call(region.grid.config, extents, write, epochs)
-            call.epoch_source = region, ranges, epochs
-            yield call
-            return
-        except Aborted as error:
-            # the write also lost its connection, so its outcome is unknown and it must not be retried
-            if error.unknown:
-                raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
-            if write:
-                extents, prepared = clip_buffers(extents, error.not_done), None
-            retries = yield from retries.pause(error)
+    retries, remaining, is_repeated = NO_RETRIES, extents, False
+    try:
+        while remaining:
+            ranges = prepared.extents if prepared else [(address, len(view)) for address, view in remaining]
+            epochs = get_cached_epochs(region, ranges) or (yield from confirm(region, ranges))
+            try:
+                call = (
+                    prepared.call(epochs) if prepared else transfer_call(region.grid.config, remaining, write, epochs)
+                )
+                call.epoch_source = region, ranges, epochs
+                yield call
+                return
+            except Aborted as error:
+                # A write that also lost its connection may have happened. A failover causes both.
+                if error.unknown and not region.grid._options.retry_writes:
+                    raise make_error(Status.UNAVAILABLE, str(error), node=error.node, spans=error.spans) from None
+                if write:
+                    is_repeated |= bool(error.unknown)
+                    remaining, prepared = clip_buffers(remaining, error.not_done + error.unknown), None
+                retries = yield from retries.pause(error)
+    except Error as error:
+        if not is_repeated:
+            raise
+        failure = copy.copy(error)  # concurrent calls share the error of a validation
+        failure.spans = tuple(Span(address, len(view), Outcome.UNKNOWN) for address, view in extents)
+        raise failure from None
 
 
 def transfer_call(config: Config, extents: Buffers, write: bool, epochs: Epochs) -> Call[None]:
