@@ -174,7 +174,7 @@ func (g *Grid) findLeader(ctx context.Context) (int, *Error) {
 }
 
 // Snapshots lists the snapshot files on all nodes, newest first. silent has an error for each node that did not respond; files stored only on those nodes are
-// missing from the list.
+// missing from the list, unless they have a label. Labeled files that no responding node has come last, with a Problem.
 func (g *Grid) Snapshots(ctx context.Context) (files []SnapshotFile, silent []error, err error) {
 	err = g.observed(ctx, "snapshots", -1, func(ctx context.Context) (err error) {
 		files, silent, err = g.listSnapshots(ctx)
@@ -222,7 +222,29 @@ func (g *Grid) listSnapshots(ctx context.Context) (files []SnapshotFile, silent 
 		a, b := &files[i], &files[j]
 		return a.Name > b.Name || (a.Name == b.Name && a.Header != nil && b.Header == nil)
 	})
-	return files, silent, nil
+	return appendLostLabels(files, responses), silent, nil
+}
+
+// appendLostLabels adds an entry for each label whose file is not in the list.
+func appendLostLabels(files []SnapshotFile, responses []*snapResponse) []SnapshotFile {
+	listed := map[string]bool{} // names of files and labels
+	for _, file := range files {
+		listed[file.Name] = true
+		for _, label := range file.Labels {
+			listed[label] = true
+		}
+	}
+	for _, response := range responses {
+		for _, file := range response.GetList().GetMissing() {
+			for _, label := range file.Label {
+				if !listed[label] && !listed[file.Name] {
+					listed[label] = true
+					files = append(files, SnapshotFile{Name: file.Name, Problem: "no node that responded has this file", Labels: []string{label}})
+				}
+			}
+		}
+	}
+	return files
 }
 
 // snapdHosts are the hosts of a node's home snapshot process, and of the one that has responded.

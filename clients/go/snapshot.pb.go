@@ -2871,6 +2871,7 @@ type snapListResult struct {
 	UnbrokenSinceNs uint64                 `protobuf:"varint,3,opt,name=unbroken_since_ns,json=unbrokenSinceNs,proto3" json:"unbroken_since_ns,omitempty"` // with several nodes: no outage has interrupted the marks since this time; 0: unknown
 	Verified        *snapVerification      `protobuf:"bytes,4,opt,name=verified,proto3" json:"verified,omitempty"`
 	LabelProblem    string                 `protobuf:"bytes,5,opt,name=label_problem,json=labelProblem,proto3" json:"label_problem,omitempty"` // why labels may be missing; empty: none are
+	Missing         []*snapListResult_File `protobuf:"bytes,6,rep,name=missing,proto3" json:"missing,omitempty"`                               // one for each label whose file this process lacks, with only `name` and `label`. If no process lists that file, it is lost
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2938,6 +2939,13 @@ func (x *snapListResult) GetLabelProblem() string {
 		return x.LabelProblem
 	}
 	return ""
+}
+
+func (x *snapListResult) GetMissing() []*snapListResult_File {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
 }
 
 // Have a node copy a file that another one has to its own folder. Answered at once with how far it is; asked again until it has come to an end.
@@ -3456,6 +3464,7 @@ type snapListResult_File struct {
 	Abandoned         bool                   `protobuf:"varint,7,opt,name=abandoned,proto3" json:"abandoned,omitempty"`                                          // a restore has since replaced the data that it shows
 	Label             []string               `protobuf:"bytes,8,rep,name=label,proto3" json:"label,omitempty"`                                                   // those that the client can name, sorted
 	Requested         bool                   `protobuf:"varint,9,opt,name=requested,proto3" json:"requested,omitempty"`                                          // a client asked for it
+	CopyId            uint64                 `protobuf:"fixed64,10,opt,name=copy_id,json=copyId,proto3" json:"copy_id,omitempty"`                                // of a labeled file: the same for processes that share this copy, and different for other copies; 0: unknown
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3551,6 +3560,13 @@ func (x *snapListResult_File) GetRequested() bool {
 		return x.Requested
 	}
 	return false
+}
+
+func (x *snapListResult_File) GetCopyId() uint64 {
+	if x != nil {
+		return x.CopyId
+	}
+	return 0
 }
 
 var file_mcomp_snapshot_proto protoreflect.FileDescriptor
@@ -3783,14 +3799,15 @@ const file_mcomp_snapshot_proto_rawDesc = "" +
 	"capture_ns\x18\x05 \x01(\x04R\tcaptureNs\x12\x1a\n" +
 	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x12\x19\n" +
 	"\bpaced_ns\x18\a \x01(\x04R\apacedNs\"\x06\n" +
-	"\x04List\"\x94\x04\n" +
+	"\x04List\"\xeb\x04\n" +
 	"\n" +
 	"ListResult\x126\n" +
 	"\x04file\x18\x01 \x03(\v2\".mcomp.snapshot.v1.ListResult.FileR\x04file\x12\"\n" +
 	"\rpast_since_ns\x18\x02 \x01(\x04R\vpastSinceNs\x12*\n" +
 	"\x11unbroken_since_ns\x18\x03 \x01(\x04R\x0funbrokenSinceNs\x12;\n" +
 	"\bverified\x18\x04 \x01(\v2\x1f.mcomp.snapshot.v1.VerificationR\bverified\x12#\n" +
-	"\rlabel_problem\x18\x05 \x01(\tR\flabelProblem\x1a\x9b\x02\n" +
+	"\rlabel_problem\x18\x05 \x01(\tR\flabelProblem\x12<\n" +
+	"\amissing\x18\x06 \x03(\v2\".mcomp.snapshot.v1.ListResult.FileR\amissing\x1a\xb4\x02\n" +
 	"\x04File\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x121\n" +
@@ -3800,7 +3817,9 @@ const file_mcomp_snapshot_proto_rawDesc = "" +
 	"\x12differential_bytes\x18\x06 \x01(\x04R\x11differentialBytes\x12\x1c\n" +
 	"\tabandoned\x18\a \x01(\bR\tabandoned\x12\x14\n" +
 	"\x05label\x18\b \x03(\tR\x05label\x12\x1c\n" +
-	"\trequested\x18\t \x01(\bR\trequested\"\xaf\x02\n" +
+	"\trequested\x18\t \x01(\bR\trequested\x12\x17\n" +
+	"\acopy_id\x18\n" +
+	" \x01(\x06R\x06copyId\"\xaf\x02\n" +
 	"\x04Copy\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -3985,16 +4004,17 @@ var file_mcomp_snapshot_proto_depIdxs = []int32{
 	30, // 42: mcomp.snapshot.v1.RoundStatus.verified:type_name -> mcomp.snapshot.v1.Verification
 	40, // 43: mcomp.snapshot.v1.ListResult.file:type_name -> mcomp.snapshot.v1.ListResult.File
 	30, // 44: mcomp.snapshot.v1.ListResult.verified:type_name -> mcomp.snapshot.v1.Verification
-	41, // 45: mcomp.snapshot.v1.Copy.header:type_name -> mcomp.snapshot.v1.Header
-	10, // 46: mcomp.snapshot.v1.Copy.differential:type_name -> mcomp.snapshot.v1.Differential
-	4,  // 47: mcomp.snapshot.v1.CopyResult.outcome:type_name -> mcomp.snapshot.v1.CopyResult.Outcome
-	5,  // 48: mcomp.snapshot.v1.Mark.step:type_name -> mcomp.snapshot.v1.Mark.Step
-	41, // 49: mcomp.snapshot.v1.ListResult.File.header:type_name -> mcomp.snapshot.v1.Header
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	40, // 45: mcomp.snapshot.v1.ListResult.missing:type_name -> mcomp.snapshot.v1.ListResult.File
+	41, // 46: mcomp.snapshot.v1.Copy.header:type_name -> mcomp.snapshot.v1.Header
+	10, // 47: mcomp.snapshot.v1.Copy.differential:type_name -> mcomp.snapshot.v1.Differential
+	4,  // 48: mcomp.snapshot.v1.CopyResult.outcome:type_name -> mcomp.snapshot.v1.CopyResult.Outcome
+	5,  // 49: mcomp.snapshot.v1.Mark.step:type_name -> mcomp.snapshot.v1.Mark.Step
+	41, // 50: mcomp.snapshot.v1.ListResult.File.header:type_name -> mcomp.snapshot.v1.Header
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_snapshot_proto_init() }

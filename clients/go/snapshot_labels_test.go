@@ -4,6 +4,7 @@ package mcomp
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -40,6 +41,12 @@ func TestSnapshotLabels(t *testing.T) {
 	}
 	if _, err = g.TakeLabeledSnapshot(ctx, "\xff"); !errors.Is(err, InvalidArgument) {
 		t.Error(err)
+	}
+	check(t, os.Remove(filepath.Join(filepath.Dir(shared.Config), "snapshots", taken.Name)))
+	files, _, err := g.Snapshots(ctx)
+	check(t, err)
+	if lost := files[len(files)-1]; lost.Name != taken.Name || lost.Problem == "" || strings.Join(lost.Labels, ",") != "best" {
+		t.Error(files)
 	}
 	if err = g.DeleteLabel(ctx, "best"); err != nil {
 		t.Fatal(err)

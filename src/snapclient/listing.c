@@ -67,6 +67,73 @@ struct file_copy *listing_merge_processes(const struct node_query *listed, const
     return copies;
 }
 
+const ListedFile *listing_find(ListedFile *const *files, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(files[i]->name, name) == 0)
+            return files[i];
+    return NULL;
+}
+
+/** Returns true if an intact copy has the label, or is the label's file. Either is enough, because the processes learn
+ *  of a new or moved label one after another. Sets lost->is_damaged. */
+static bool has_intact_copy(const struct node_query *listed, uint32_t processes, struct lost_label *lost)
+{
+    for (uint32_t i = 0; i < processes; i++)
+        for (size_t j = 0; listed[i].response && j < listed[i].response->list->n_file; j++) {
+            const ListedFile *file = listed[i].response->list->file[j];
+            bool matches = strcmp(file->name, lost->file) == 0;
+            for (size_t k = 0; k < file->n_label && !matches; k++)
+                matches = strcmp(file->label[k], lost->label) == 0;
+            if (matches && file->header)
+                return true;
+            lost->is_damaged |= matches;
+        }
+    return false;
+}
+
+/** Appends the file's labels to `labels`, except those that are already there. */
+static void add_new_labels(const ListedFile *file, struct lost_label *labels, size_t *count)
+{
+    for (size_t i = 0; i < file->n_label; i++) {
+        size_t at = 0;
+        while (at < *count && strcmp(labels[at].label, file->label[i]) != 0)
+            at++;
+        if (at == *count)
+            labels[(*count)++] = (struct lost_label){.label = file->label[i], .file = file->name};
+    }
+}
+
+/** Returns a process's files and then its missing ones by a common index, or NULL after the last. */
+static const ListedFile *get_entry(const struct node_query *listed, size_t index)
+{
+    const Mcomp__Snapshot__V1__ListResult *list = listed->response ? listed->response->list : NULL;
+    if (!list || index >= list->n_file + list->n_missing)
+        return NULL;
+    return index < list->n_file ? list->file[index] : list->missing[index - list->n_file];
+}
+
+struct lost_label *listing_find_lost_labels(const struct node_query *listed, uint32_t processes, size_t *count)
+{
+    const ListedFile *file;
+    size_t capacity = 0, suspects = 0;
+    *count = 0;
+    for (uint32_t i = 0; i < processes; i++)
+        for (size_t j = 0; (file = get_entry(&listed[i], j)); j++)
+            capacity += file->n_label;
+    struct lost_label *lost = calloc(capacity + 1, sizeof *lost);
+    if (!lost)
+        return NULL;
+    for (uint32_t i = 0; i < processes; i++)
+        for (size_t j = 0; (file = get_entry(&listed[i], j)); j++)
+            if (!file->header)
+                add_new_labels(file, lost, &suspects);
+    for (size_t i = 0; i < suspects; i++)
+        if (!has_intact_copy(listed, processes, &lost[i]))
+            lost[(*count)++] = lost[i];
+    return lost;
+}
+
 uint32_t listing_count_machines(const struct config *config, const uint32_t *nodes, size_t count)
 {
     uint32_t machines = 0;

@@ -21,6 +21,21 @@ struct file_copy *listing_merge(const struct node_query *listed, uint32_t nodes,
  *  others. A second process's files count for the node that is at home on its machine, since they share a disk. */
 struct file_copy *listing_merge_processes(const struct node_query *listed, const struct config *config, size_t *count);
 
+/** Returns the first of the files that has this name, or NULL. */
+const ListedFile *listing_find(ListedFile *const *files, size_t count, const char *name);
+
+#define LISTING_LOST_TEXT "no node that responded has this file"
+
+/** A label without an intact copy. The strings are borrowed from a response. */
+struct lost_label {
+    char *label, *file;
+    bool is_damaged; /* some process has a damaged copy; otherwise none has the file */
+};
+
+/** Returns the labels for which none of the responses to List has an intact file, each once. The caller frees the
+ *  array. Returns NULL if there is no memory. */
+struct lost_label *listing_find_lost_labels(const struct node_query *listed, uint32_t processes, size_t *count);
+
 /** Returns the number of machines among these nodes' homes, or 1 if all share a directory. */
 uint32_t listing_count_machines(const struct config *config, const uint32_t *nodes, size_t count);
 

@@ -17,6 +17,7 @@
 #include "snapd/conn.h"
 #include "snapd/files/files.h"
 #include "snapd/labels/labeler.h"
+#include "snapd/labels/scrubber.h"
 #include "snapd/labels/store.h"
 #include "snapd/round/director.h"
 #include "snapd/round/member.h"
@@ -100,6 +101,8 @@ static enum mcomp_status start_threads(struct snapd *snapd, struct err *err)
         code = files_start(&snapd->files, snapd, err);
     if (code == MCOMP_OK)
         code = director_start(&snapd->director, snapd, err);
+    if (code == MCOMP_OK)
+        code = scrubber_start(&snapd->scrubber, snapd, err);
     return code == MCOMP_OK ? labeler_start(snapd->labeler, err) : code;
 }
 
@@ -155,6 +158,7 @@ static enum mcomp_status serve(const struct config *config, uint32_t node, bool 
     labeler_stop(snapd->labeler);
     director_stop(snapd->director);
     deadline_enter_wait("closing the snapshot files");
+    scrubber_stop(snapd->scrubber);
     files_stop(snapd->files);
     labeler_free(snapd->labeler);
     label_store_free(snapd->labels);

@@ -5,7 +5,8 @@
  *    member      this node's part in rounds: owns the attachment to the segment, freezes, cuts, captures
  *    director    leads, if it is this node's turn: rounds, the file, the list of files
  *    files       copies of files on other nodes, in the background
- *    labeler     sets, resolves and deletes labels, together with the other snapshot processes */
+ *    labeler     sets, resolves and deletes labels, together with the other snapshot processes
+ *    scrubber    verifies labeled files, and replaces damaged or missing copies of them */
 #ifndef SNAPD_SNAPD_H
 #define SNAPD_SNAPD_H
 
@@ -20,6 +21,7 @@ struct director;
 struct files;
 struct labeler;
 struct label_store;
+struct scrubber;
 
 /** Owner: main(). Set before threads start; what is not const then looks after its own locks. */
 struct snapd {
@@ -32,6 +34,7 @@ struct snapd {
     struct director *director;   /* owned */
     struct files *files;         /* owned */
     struct labeler *labeler;     /* owned */
+    struct scrubber *scrubber;   /* owned */
     struct label_store *labels;  /* owned */
     _Atomic uint64_t doubt_ns;   /* where the node has two processes: until then the server beside this one is taken not to serve it, monotonic */
     _Atomic uint64_t leader_offset_ns; /* the leader's wall clock minus this machine's at the last mark, modulo 2^64 */

@@ -88,9 +88,10 @@ SCHEMA = {
     "List": {},
     "Impersonate": {1: ("identity", "string"), 2: ("serial", "string"), 3: ("expiry_s", "uint")},
     "ListResult": {1: ("file", "*File"), 2: ("past_since_ns", "uint"), 3: ("unbroken_since_ns", "uint"), 4: ("verified", "Verification"),
-                   5: ("label_problem", "string")},
+                   5: ("label_problem", "string"), 6: ("missing", "*File")},
     "File": {1: ("name", "string"), 2: ("bytes", "uint"), 3: ("header", "Header"), 4: ("problem", "string"), 5: ("base_name", "string"),
-             6: ("differential_bytes", "uint"), 7: ("abandoned", "bool"), 8: ("label", "*string"), 9: ("requested", "bool")},
+             6: ("differential_bytes", "uint"), 7: ("abandoned", "bool"), 8: ("label", "*string"), 9: ("requested", "bool"),
+             10: ("copy_id", "fixed64")},
 }
 
 

@@ -20,6 +20,7 @@
 #include "cli/machine/health.h"
 #include "cli/machine/view.h"
 #include "cli/reasons.h"
+#include "cli/snapshot/label_check.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_check.h"
 #include "cli/structures/structure_check.h"
@@ -614,6 +615,7 @@ static void check_snapshots(struct doctor *doctor, const struct checked_process 
     const Mcomp__Snapshot__V1__RoundStatus *leader = NULL;
     const Mcomp__Snapshot__V1__Header *newest = NULL;
     const char *denial = NULL;
+    bool responds[GRID_NODES_MAX] = {false};
     if (doctor->snapd_error.status != MCOMP_OK)
         find(doctor, GRADE_HINT, "snapshots", "not checked: %s", doctor->snapd_error.text);
     for (uint32_t i = 0; i < count; i++) {
@@ -626,8 +628,7 @@ static void check_snapshots(struct doctor *doctor, const struct checked_process 
             find_effect(doctor, CAUSED_BY_MACHINE | CAUSED_BY(CAUSE_MEMORY_DELETED), i, GRADE_BAD, "snapshots",
                         "%s" REMEDY ": %s; without it, every snapshot fails", MARK_REMEDY(patients[i].snapshot_reason, patients[i].snapshot_problem),
                         advise(doctor, REMEDY_READ_LOG, &patients[i], "start mcomp-snapd there"));
-        if (patients[i].label_problem[0])
-            find(doctor, GRADE_BAD, "snapshots", "node %" PRIu32 " cannot read its labels, so none can change: %s", i, patients[i].label_problem);
+        responds[i] = patients[i].round != NULL;
         const Mcomp__Snapshot__V1__RoundStatus *status = patients[i].round ? patients[i].round->round_status : NULL;
         if (status && status->node == i)
             snapshot_check_files(&doctor->findings, status, patients[i].has_recovery && has_returned(&patients[i].recovery));
@@ -638,6 +639,7 @@ static void check_snapshots(struct doctor *doctor, const struct checked_process 
     }
     if (denial)
         find(doctor, GRADE_HINT, "snapshots", "not checked: %s", denial);
+    label_check_files(&doctor->findings, responds, cli_timeout_ms(doctor->cli));
     if (!leader)
         return;
     if (leader->directory_problem[0])

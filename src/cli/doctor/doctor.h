@@ -40,7 +40,7 @@ struct checked_process {
     struct mcomp_error recovery_error; /* Set unless has_recovery. */
     uint64_t request_ns, response_ns;  /* When the diagnosis was requested and received, since 1970. */
     exchange_response *round;          /* Owned. The status of the snapshot process, or NULL. */
-    char snapshot_problem[ERR_TEXT_BYTES], label_problem[ERR_TEXT_BYTES];
+    char snapshot_problem[ERR_TEXT_BYTES];
     bool is_snapshot_denied;                   /* snapshot_problem is about the user's rights. */
     enum reason error_reason, snapshot_reason; /* The codes for `error` and snapshot_problem. */
 };

@@ -33,19 +33,6 @@ static void query_diagnosis(struct checked_process *process, struct mcomp *grid,
         process->status == MCOMP_OK ? REASON_NONE : reason_of_error(grid, process->node, &process->error);
 }
 
-/** Only a list of the files reports a damaged file of labels. */
-static void query_labels(struct checked_process *process, struct exchange *exchange, uint64_t deadline_ns)
-{
-    Mcomp__Snapshot__V1__List list = MCOMP__SNAPSHOT__V1__LIST__INIT;
-    exchange_request request = exchange_request_of(MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST, &list);
-    exchange_response *response = NULL;
-    struct err err;
-    if (exchange_ask(exchange, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, deadline_ns, &response, &err) ==
-        MCOMP_OK)
-        snprintf(process->label_problem, sizeof process->label_problem, "%s", response->list->label_problem);
-    mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-}
-
 static void query_node(struct checked_process *process, uint32_t timeout_ms)
 {
     const struct doctor *doctor = process->doctor;
@@ -69,8 +56,6 @@ static void query_node(struct checked_process *process, uint32_t timeout_ms)
         snprintf(process->snapshot_problem, sizeof process->snapshot_problem, "%s", err.text);
         process->snapshot_reason = err.reason;
         process->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
-    } else {
-        query_labels(process, &exchange, deadline_ns);
     }
     exchange_close(&exchange);
 }

@@ -38,6 +38,7 @@ struct listed {
     uint64_t bytes, cut_utc_ns, grid_bytes, pause_ns;
     uint32_t round;
     bool is_abandoned;
+    bool is_missing; /* only its label is left */
     char **label;
     size_t labels;
     json_t *header; /* owned; NULL: damaged, or not asked for */
@@ -84,8 +85,9 @@ static bool fill_row(struct table *table, const struct listed *file)
         snprintf(row[COLUMN_ROUND].text, TABLE_CELL_BYTES, "%08" PRIx32, file->round);
     if (file->cut_utc_ns)
         snprintf(row[COLUMN_TIME].text, TABLE_CELL_BYTES, "%s", snapshot_format_time(file->cut_utc_ns, text));
-    snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s%s", file->base[0] ? "+" : "",
-             units_format_bytes(file->base[0] ? file->differential_bytes : file->bytes, text));
+    if (!file->is_missing)
+        snprintf(row[COLUMN_SIZE].text, TABLE_CELL_BYTES, "%s%s", file->base[0] ? "+" : "",
+                 units_format_bytes(file->base[0] ? file->differential_bytes : file->bytes, text));
     if (sound) {
         snprintf(row[COLUMN_ARRAY].text, TABLE_CELL_BYTES, "%s", units_format_bytes(file->grid_bytes, text));
         snprintf(row[COLUMN_PAUSE].text, TABLE_CELL_BYTES, "%s", units_format_duration(file->pause_ns, text));
@@ -95,7 +97,7 @@ static bool fill_row(struct table *table, const struct listed *file)
         print_nodes((cell++)->text, file);
     snprintf((cell++)->text, TABLE_CELL_BYTES, "%s", file->name);
     if (!sound) {
-        snprintf(cell->text, TABLE_CELL_BYTES, "damaged");
+        snprintf(cell->text, TABLE_CELL_BYTES, file->is_missing ? "missing" : "damaged");
         cell->colour = COLOUR_RED;
     } else if (file->is_abandoned) {
         snprintf(cell->text, TABLE_CELL_BYTES, "abandoned");
@@ -151,6 +153,8 @@ static enum cli_exit print_json(const struct cli *cli, struct listed *files, siz
         }
         if (files[i].is_abandoned)
             json_object_set_new(file, "abandoned", json_true());
+        if (files[i].is_missing)
+            json_object_set_new(file, "missing", json_true());
         if (files[i].labels > 0)
             json_object_set_new(file, "labels", json_array());
         for (size_t j = 0; j < files[i].labels; j++)
@@ -277,12 +281,13 @@ static void print_verified(const struct node_query *asked, uint32_t nodes)
 static enum cli_exit print_answers(const struct cli *cli, struct node_query *asked, const struct config *config)
 {
     uint32_t nodes = config_node_count(config);
-    size_t total = 0, count = 0;
+    size_t total = 0, count = 0, lost_count = 0;
     struct file_copy *found = listing_merge_processes(asked, config, &total);
-    struct listed *files = calloc(total + 1, sizeof *files);
+    struct lost_label *lost = listing_find_lost_labels(asked, 2 * nodes, &lost_count);
+    struct listed *files = calloc(total + lost_count + 1, sizeof *files);
     uint32_t *node = calloc(total + 1, sizeof *node);
     enum cli_exit code = CLI_FAILED;
-    if (found && files && node) {
+    if (found && lost && files && node) {
         for (size_t i = 0; i < total; i++) {
             const ListedFile *file = found[i].file;
             node[i] = found[i].node;
@@ -299,6 +304,10 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
         }
         for (size_t i = 0; i < count; i++)
             files[i].machines = listing_count_machines(config, files[i].node, files[i].nodes);
+        for (size_t i = 0; i < lost_count; i++)
+            if (!lost[i].is_damaged)
+                files[count++] = (struct listed){.name = lost[i].file, .problem = LISTING_LOST_TEXT, .base = "", .is_missing = true, .node = node,
+                                                 .label = &lost[i].label, .labels = 1};
         code = print_files(cli, files, count);
     } else {
         cli_message(cli, "out of memory");
@@ -306,6 +315,7 @@ static enum cli_exit print_answers(const struct cli *cli, struct node_query *ask
     free(node);
     free(files);
     free(found);
+    free(lost);
     if (code == CLI_DONE && !cli->json) {
         print_verified(asked, nodes);
         print_past(asked, config);
@@ -374,8 +384,9 @@ const struct command command_snapshot_list = {
     .description = "List the snapshot files of all nodes, or those in a folder, newest first: round,\n"
                    "time, size of the file and of the grid, the longest pause of writers, and which\n"
                    "nodes have the file. A size with + is that of a differential. Labels and the\n"
-                   "problems of damaged files follow. The nodes verify their newest file regularly;\n"
-                   "of the others, only the beginning and end are checked: see 'snapshot verify'.\n"
+                   "problems of damaged files follow. The nodes verify their newest and labeled\n"
+                   "files regularly; of the others, only the beginning and end are checked: see\n"
+                   "'snapshot verify'. A labeled file that no node has is listed last, as missing.\n"
                    "Exits 4 if no leading snapshot process can be reached.",
     .examples = "  mcomp snapshot list\n"
                 "  mcomp snapshot list --directory backup --grid demo\n"

@@ -50,7 +50,7 @@ void snapshot_check_files(struct findings *findings, const Mcomp__Snapshot__V1__
         findings_addf(findings, status->node, status->is_newest_damaged ? GRADE_BAD : GRADE_HINT, CHECK,
                       "node %" PRIu32 " has %" PRIu32
                       " damaged snapshot%s, %s its newest one: 'mcomp snapshot list' names the "
-                      "files; check the disk, %sand delete them",
+                      "files; check the disk, %sand delete those without a label",
                       status->node, status->damaged_files, status->damaged_files == 1 ? "" : "s",
                       status->is_newest_damaged ? "including" : "but not",
                       status->is_newest_damaged ? "run 'mcomp snapshot now', " : "");

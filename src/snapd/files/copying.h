@@ -13,6 +13,7 @@
 #include "net/link/dialler.h"
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
+#include "snapd/files/verify.h"
 #include "snapd/past/pull.h"
 #include "snapd/snapd.h"
 #include "storage/snapshot/copies.h"
@@ -27,6 +28,7 @@
 struct open_file {
     struct snapshot_reader *reader; /* owned; NULL if no file is open */
     char name[SNAPSHOT_NAME_BYTES];
+    uint64_t inode; /* under that name, just before the file was opened */
     uint64_t used_ns;
     bool is_in_transfer; /* a reader has some of its chunks, and will ask for more */
 };
@@ -120,14 +122,8 @@ void files_answer_copy(struct task *task, Mcomp__Snapshot__V1__CopyResult__Outco
 
 /* ---- verify.c ---- */
 
-/** Makes the next round that this process leads write a full file, if its base is the one with this name. */
-void files_spoil_base(struct files *files, const char *name);
-
 void verify_init(struct files *files, uint64_t now_ns);
 void verify_on_timer(struct files *files, uint64_t now_ns);
-
-/** Logs and records the damage if that is why a read from `reader` has failed with `err`. */
-void verify_report_failure(struct files *files, const struct snapshot_reader *reader, const struct err *err);
 
 /* ---- offer.c ---- */
 

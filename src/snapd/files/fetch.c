@@ -129,21 +129,19 @@ static enum mcomp_status classify_offer(const struct files *files, const Copy *c
     return code;
 }
 
-/** Requires free space of twice the file's size, so that this node can still take a snapshot if it becomes the
- *  leader. */
-static enum mcomp_status check_free_space(const struct files *files, const Copy *copy, struct err *err)
+enum mcomp_status files_check_free_space(const struct config *config, uint64_t file_bytes, struct err *err)
 {
     struct statvfs disk;
     char bytes[UNITS_TEXT_BYTES], left[UNITS_TEXT_BYTES];
-    const char *directory = files->config->snapshot.directory;
+    const char *directory = config->snapshot.directory;
     if (statvfs(directory, &disk) != 0)
         return err_sys(err, errno, "%s", directory);
     uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
-    if (free_bytes / 2 >= copy->bytes)
+    if (free_bytes / 2 >= file_bytes)
         return MCOMP_OK;
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
                    "the disk of %s has %s left: a copy of %s needs twice the size of the file", directory,
-                   units_format_bytes(free_bytes, left), units_format_bytes(copy->bytes, bytes));
+                   units_format_bytes(free_bytes, left), units_format_bytes(file_bytes, bytes));
 }
 
 /* ---- transfer ---- */
@@ -185,9 +183,9 @@ static enum mcomp_status start_fetch(struct files *files, struct task *task, uin
     enum mcomp_status code = snapshot_writer_open(&fetch->writer, files->config->snapshot.directory, copy->name,
                                                   copy->header->segment_size, copy->header->nodes, err);
     if (code == MCOMP_OK)
-        code = check_free_space(files, copy, err);
+        code = files_check_free_space(files->config, copy->bytes, err);
     if (code == MCOMP_RESOURCE_EXHAUSTED && files_free_space(files->snapd) && fetch->writer)
-        code = check_free_space(files, copy, err);
+        code = files_check_free_space(files->config, copy->bytes, err);
     if (code != MCOMP_OK)
         return code;
     if (copy->differential)

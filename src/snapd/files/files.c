@@ -4,9 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -14,9 +11,6 @@
 #include "snapd/files/outdated.h"
 #include "snapd/labels/store.h"
 #include "snapd/labels/sync.h"
-
-#define NICE 10
-#define BEST_EFFORT_LAST (2 << 13 | 7) /* for ioprio_set(2): best-effort class, lowest priority */
 
 /* ---- retention ---- */
 
@@ -160,7 +154,7 @@ static void handle_pull(struct files *files, struct task *task)
                                    : err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for a part of a file");
     file->is_in_transfer = !pull.complete;
     if (code != MCOMP_OK) {
-        verify_report_failure(files, file->reader, &err);
+        verify_report_failure(files->snapd, file->reader, &err);
         files_close_snapshot(file); /* a damaged file may be replaced by an intact copy before the next request */
         free(reply);
         task_answer(task, code, err.text);
@@ -303,9 +297,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
 static void *files_main(void *arg)
 {
     struct files *files = arg;
-    /* Both calls affect only this thread, and lowering a priority needs no privilege. */
-    (void)setpriority(PRIO_PROCESS, 0, NICE);
-    (void)syscall(SYS_ioprio_set, 1, 0, BEST_EFFORT_LAST);
+    verify_lower_priority();
     schedule_work(files);
     ev_run(files->loop, 0);
     return NULL;

@@ -4,11 +4,15 @@
 #ifndef SNAPD_FILES_FILES_H
 #define SNAPD_FILES_FILES_H
 
+#include <limits.h>
 #include <stdbool.h>
 
 #include "base/err.h"
 #include "config/config.h"
 #include "storage/snapshot/file.h"
+
+/* fits the path of a snapshot, with a further suffix */
+#define FILES_PATH_BYTES (PATH_MAX + SNAPSHOT_NAME_BYTES + 16u)
 
 struct files;
 struct snapd;
@@ -38,5 +42,9 @@ MUST_CHECK enum mcomp_status files_apply_retention(const struct snapd *snapd, st
 /** Applies the retention policy without a new file, as when that does not fit. Returns true if that deleted any.
  * Thread-safe. */
 bool files_free_space(const struct snapd *snapd);
+
+/** Checks that a copy of this size may start. It needs twice as much free space, so that this node can still take a
+ *  snapshot if it becomes the leader. Thread-safe. Errors: RESOURCE_EXHAUSTED; those of statvfs(3). */
+MUST_CHECK enum mcomp_status files_check_free_space(const struct config *config, uint64_t file_bytes, struct err *err);
 
 #endif

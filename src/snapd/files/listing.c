@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapd/files/listing.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
+#include "snapclient/listing.h"
 #include "snapd/exchange.h"
+#include "snapd/files/files.h"
 #include "snapd/files/outdated.h"
 #include "snapd/labels/store.h"
 #include "snapd/past/pull.h"
@@ -59,6 +62,43 @@ static char **add_labels(Mcomp__Snapshot__V1__ListResult__File *file, const stru
     return next + file->n_label;
 }
 
+/** Returns File.copy_id. As in a Copy request, the inode and the modification time identify a copy. */
+static uint64_t get_copy_id(const char *directory, const char *name)
+{
+    char path[FILES_PATH_BYTES];
+    struct stat st;
+    snprintf(path, sizeof path, "%s/%s", directory, name);
+    if (!snapshot_stat(path, &st))
+        return 0;
+    return st.st_ino * UINT64_C(0x9e3779b97f4a7c15) + (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec;
+}
+
+/** Adds the user's labels without a file to list->missing. `listed` and `names` must have space for one element for each. */
+static void add_missing(Mcomp__Snapshot__V1__ListResult *list, const struct label_table *labels, const char *user, struct listed *listed, char **names)
+{
+    for (size_t i = 0; i < labels->count; i++) {
+        const struct label *label = &labels->label[i];
+        const char *name = label->file[0] ? label_name_for(label, user) : NULL;
+        if (!name || listing_find(list->file, list->n_file, label->file))
+            continue;
+        Mcomp__Snapshot__V1__ListResult__File *file = &listed[list->n_missing].file;
+        mcomp__snapshot__v1__list_result__file__init(file);
+        file->name = (char *)label->file;
+        file->label = &names[list->n_missing];
+        file->label[file->n_label++] = (char *)name;
+        list->missing[list->n_missing++] = file;
+    }
+}
+
+/** Drops the oldest entries without a label, until at most LISTING_FILES_MAX are left. Returns their number. */
+static size_t limit_entries(struct snapshot_entry *entries, size_t count, const struct label_table *labels)
+{
+    for (size_t i = count; count > LISTING_FILES_MAX && i-- > 0;)
+        if (!label_table_has_file(labels, entries[i].name))
+            memmove(&entries[i], &entries[i + 1], (--count - i) * sizeof *entries);
+    return count;
+}
+
 /** NULL: out of memory. */
 static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, size_t count, struct snapd *snapd, const char *user)
 {
@@ -69,10 +109,11 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
     Mcomp__Snapshot__V1__Verification verified;
     char verified_name[SNAPSHOT_NAME_BYTES];
     list.verified = board_get_verified(&snapd->board, &verified, verified_name);
-    struct listed *listed = calloc(count + 1, sizeof *listed);
-    list.file = calloc(count + 1, sizeof *list.file);
     if (label_store_read(snapd->labels, &labels, &problem) != MCOMP_OK)
         list.label_problem = problem.text;
+    count = limit_entries(entries, count, &labels);
+    struct listed *listed = calloc(count + labels.count + 1, sizeof *listed);
+    list.file = calloc(count + labels.count + 1, sizeof *list.file);
     char **names = calloc(labels.count + 1, sizeof *names), **next_name = names;
     struct outgoing *out = NULL;
     if (listed && list.file && names) {
@@ -81,9 +122,13 @@ static struct outgoing *make_list(uint64_t id, struct snapshot_entry *entries, s
             fill_file(&listed[i].file, &listed[i].header, &entries[i], snapd->config->grid);
             listed[i].file.abandoned = outdated_is_abandoned(abandoned, entries[i].round);
             next_name = add_labels(&listed[i].file, &labels, user, next_name);
+            if (listed[i].file.n_label > 0)
+                listed[i].file.copy_id = get_copy_id(snapd->config->snapshot.directory, entries[i].name);
             list.file[i] = &listed[i].file;
         }
         list.n_file = count;
+        list.missing = list.file + count;
+        add_missing(&list, &labels, user, listed + count, next_name);
         list.past_since_ns = past_earliest_time_ns(snapd);
         list.unbroken_since_ns = past_unbroken_time_ns(snapd);
         response.result_case = MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST;
@@ -105,7 +150,7 @@ struct outgoing *listing_answer(struct snapd *snapd, uint64_t id, const char *us
     struct err err;
     if (snapshot_list(config->snapshot.directory, config->grid, &entries, &count, &err) != MCOMP_OK)
         return exchange_answer(id, exchange_status_of_work(err.code), err.text);
-    struct outgoing *out = make_list(id, entries, count < LISTING_FILES_MAX ? count : LISTING_FILES_MAX, snapd, user);
+    struct outgoing *out = make_list(id, entries, count, snapd, user);
     free(entries);
     return out;
 }

@@ -7,7 +7,7 @@
 #include "snapd/snapd.h"
 #include "storage/snapshot/file.h"
 
-#define LISTING_FILES_MAX 4096u /* the newest; an answer stays below 4 MiB */
+#define LISTING_FILES_MAX 4096u /* the labeled and the newest ones; an answer stays below 4 MiB */
 
 /** A header as far as the entry has it. */
 void listing_fill_header(Mcomp__Snapshot__V1__Header *header, const struct snapshot_entry *entry, const char *grid);

@@ -142,7 +142,7 @@ static void request_new_base(struct files *files, uint64_t now_ns)
 {
     struct err err;
     err_set(&err, MCOMP_FAILED_PRECONDITION, "its copy of the base %s is damaged", files->offer.base);
-    files_spoil_base(files, files->offer.base);
+    verify_spoil_base(files->snapd, files->offer.base);
     log_outcome(files, COPIES_FAILED, &err);
     finish_offer(files, COPIES_UNWANTED, &err, now_ns);
 }

@@ -38,19 +38,27 @@ static struct open_file *free_slot(struct files *files)
 enum mcomp_status files_open_snapshot(struct files *files, const char *name, struct open_file **out, struct err *err)
 {
     struct open_file *file = files->open_file, *end = file + OPEN_FILES_MAX;
+    struct stat st = {0};
+    enum mcomp_status code = MCOMP_OK;
+    char *path = files_path(files, name);
+    if (!path)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    bool exists = snapshot_stat(path, &st);
     while (file < end && !(file->reader && strcmp(file->name, name) == 0))
         file++;
-    if (file == end) {
-        char *path = files_path(files, name);
-        if (!path)
-            return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
-        file = free_slot(files);
-        enum mcomp_status code = snapshot_reader_open(&file->reader, path, err);
-        free(path);
-        if (code != MCOMP_OK)
-            return code;
-        snprintf(file->name, sizeof file->name, "%s", name);
+    if (file < end && exists && file->inode != st.st_ino) { /* a damaged file was replaced */
+        files_close_snapshot(file);
+        file = end;
     }
+    if (file == end) {
+        file = free_slot(files);
+        code = snapshot_reader_open(&file->reader, path, err);
+    }
+    free(path);
+    if (code != MCOMP_OK)
+        return code;
+    snprintf(file->name, sizeof file->name, "%s", name);
+    file->inode = exists ? st.st_ino : file->inode;
     file->used_ns = clock_mono_ns();
     *out = file;
     return MCOMP_OK;

@@ -35,6 +35,10 @@ struct snapshot_writer;
 MUST_CHECK enum mcomp_status snapshot_writer_open(struct snapshot_writer **writer, const char *directory, const char *name, uint64_t segment_size,
                                                   uint32_t nodes, struct err *err);
 
+/** Like snapshot_writer_open(), but the commit atomically replaces any file of that name. Until then, that file stays. */
+MUST_CHECK enum mcomp_status snapshot_writer_open_replacement(struct snapshot_writer **writer, const char *directory, const char *name, uint64_t segment_size,
+                                                              uint32_t nodes, struct err *err);
+
 /** Makes the file a differential against a base in the same directory. Call it before the first chunk; all chunks must then be deltas. The commit keeps the
  *  caller's pages_stored, which counts the merged pages, and fails if the base has disappeared. */
 void snapshot_writer_set_base(struct snapshot_writer *writer, const char *base_name, uint32_t base_header_crc);

@@ -39,6 +39,7 @@ struct node_state {
 struct snapshot_writer {
     int fd;                 /* owned; -1 = closed */
     bool failed, renamed;
+    bool replaces;          /* the commit may overwrite a file */
     char *directory, *path, *temporary; /* owned */
     uint64_t segment_size;
     uint32_t nodes;
@@ -242,13 +243,14 @@ static struct snapshot_writer *create_writer(uint64_t segment_size, uint32_t nod
     return writer;
 }
 
-enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size, uint32_t nodes,
-                                       struct err *err)
+static enum mcomp_status open_writer(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size, uint32_t nodes,
+                                     bool replaces, struct err *err)
 {
     *out = NULL;
     struct snapshot_writer *writer = create_writer(segment_size, nodes, err);
     if (!writer)
         return err->code;
+    writer->replaces = replaces;
     writer->directory = strdup(directory);
     writer->path = join(directory, name, "");
     writer->temporary = join(directory, name, SNAPSHOT_TEMPORARY_SUFFIX);
@@ -257,7 +259,7 @@ enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char 
         status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to write a snapshot");
     if (status == MCOMP_OK)
         status = make_directory(directory, err);
-    if (status == MCOMP_OK && faccessat(AT_FDCWD, writer->path, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
+    if (status == MCOMP_OK && !replaces && faccessat(AT_FDCWD, writer->path, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
         status = err_set(err, MCOMP_ALREADY_EXISTS, "%s exists already", writer->path);
     if (status == MCOMP_OK)
         status = open_temporary(writer, err);
@@ -273,6 +275,18 @@ enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char 
     }
     *out = writer;
     return MCOMP_OK;
+}
+
+enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size, uint32_t nodes,
+                                       struct err *err)
+{
+    return open_writer(out, directory, name, segment_size, nodes, false, err);
+}
+
+enum mcomp_status snapshot_writer_open_replacement(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size,
+                                                   uint32_t nodes, struct err *err)
+{
+    return open_writer(out, directory, name, segment_size, nodes, true, err);
 }
 
 void snapshot_writer_set_base(struct snapshot_writer *writer, const char *base_name, uint32_t base_header_crc)
@@ -395,10 +409,10 @@ static enum mcomp_status complete(struct snapshot_writer *writer, Header *header
     return status == MCOMP_OK ? write_header(writer, begin, err) : status;
 }
 
-/** Rename without replacing anything. */
+/** Gives the file its final name. */
 static enum mcomp_status publish(struct snapshot_writer *writer, struct err *err)
 {
-    enum durable_result result = durable_file_publish(writer->temporary, writer->path, false);
+    enum durable_result result = durable_file_publish(writer->temporary, writer->path, writer->replaces);
     writer->renamed = result != DURABLE_NOT_RENAMED;
     if (!writer->renamed)
         return err_sys(err, errno, "cannot rename %s to %s", writer->temporary, writer->path);
@@ -456,8 +470,9 @@ void snapshot_writer_discard(struct snapshot_writer *writer)
 {
     if (!writer)
         return;
-    /* When only the sync of the directory failed, the file stands under its name although nobody was told of success. */
-    if (writer->fd >= 0)
+    /* When only the sync of the directory failed, the file stands under its name although nobody was told of success. A replacement stays, since the old
+     * file is gone. */
+    if (writer->fd >= 0 && !(writer->renamed && writer->replaces))
         unlink(writer->renamed ? writer->path : writer->temporary);
     release(writer);
 }

@@ -125,6 +125,12 @@ bool label_table_has_file(const struct label_table *table, const char *file)
     return false;
 }
 
+bool label_table_is_first_for_file(const struct label_table *table, size_t index)
+{
+    const struct label_table earlier = {table->label, index};
+    return table->label[index].file[0] && !label_table_has_file(&earlier, table->label[index].file);
+}
+
 uint64_t label_table_next_version(const struct label_table *table)
 {
     uint64_t highest = 0;

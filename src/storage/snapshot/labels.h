@@ -55,6 +55,9 @@ const struct label *label_table_find(const struct label_table *table, const char
 
 bool label_table_has_file(const struct label_table *table, const char *file);
 
+/** Returns true if record `index` is a label, and no earlier record has the same file. */
+bool label_table_is_first_for_file(const struct label_table *table, size_t index);
+
 /** Returns a version above all in the table. */
 uint64_t label_table_next_version(const struct label_table *table);
 

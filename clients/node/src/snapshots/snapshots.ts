@@ -41,7 +41,7 @@ export interface SnapshotInfo {
     readonly bytes: bigint;
     /** The nodes on whose home machines the file is. */
     readonly nodes: readonly number[];
-    /** The file's header, or undefined if the file is damaged. */
+    /** The file's header, or undefined if the file is damaged or missing. */
     readonly header: SnapshotHeader | undefined;
     /** What is wrong with the file. Empty if its header and trailer are valid. */
     readonly problem: string;
@@ -49,9 +49,19 @@ export interface SnapshotInfo {
     readonly labels: readonly string[];
 }
 
+/** Returns an entry for each label whose file some node lacks, and which is not among `files` either. */
+function findLostLabels(files: SnapshotInfo[], missing: {name: string; label: string[]}[]): SnapshotInfo[] {
+    const listed = new Set(files.flatMap(({name, labels}) => [name, ...labels])),
+        names = new Map(missing.flatMap(({name, label}) => label.map((one) => [one, name] as const))),
+        problem = "no node that responded has this file";
+    return [...names]
+        .filter(([label, name]) => !listed.has(label) && !listed.has(name))
+        .map(([label, name]) => withJSON({name, bytes: 0n, nodes: [], header: undefined, problem, labels: [label]}));
+}
+
 /** Result of {@link Grid.snapshots}. */
 export interface SnapshotList {
-    /** The files, newest first. */
+    /** The files, newest first. Labeled files that no responding node has come last, with a `problem`. */
     readonly files: readonly SnapshotInfo[];
     /** One error for each node that did not respond. Files that only those nodes have are not listed. */
     readonly silent: readonly McompError[];
@@ -262,15 +272,13 @@ export class Snapshots {
             }
         });
         const key = ({name, header}: SnapshotInfo) => `${name} ${header ? 1 : 0}`;
+        const sorted = [...files.values()].sort((a, b) => (key(a) < key(b) ? 1 : -1));
+        const missing = responses.flatMap((response) => (response instanceof McompError ? [] : response.missing));
         const since = responses.flatMap((response) => (response instanceof McompError ? [] : response.pastSinceNs));
         const pastSince = since.includes(0n)
             ? undefined
             : new Date(Math.ceil(Number(since.reduce((a, b) => (a > b ? a : b))) / 1e6));
-        return withJSON({
-            files: [...files.values()].sort((a, b) => (key(a) < key(b) ? 1 : -1)),
-            silent: failures,
-            pastSince,
-        });
+        return withJSON({files: [...sorted, ...findLostLabels(sorted, missing)], silent: failures, pastSince});
     }
 
     // ---- fetching ----

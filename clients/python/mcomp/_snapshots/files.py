@@ -47,7 +47,7 @@ SnapshotRef = SnapshotFile | datetime.datetime | str
 
 
 class SnapshotList(list[SnapshotFile]):
-    """A list of snapshot files, the newest first."""
+    """A list of snapshot files, the newest first. Labeled files that no node has come last, without a header."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -357,11 +357,13 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
     found = SnapshotList()
     files: dict[tuple[str, bool], SnapshotFile] = {}
     since_ns: list[int] = []
+    missing: dict[str, str] = {}  # file names by label
     for node, answer in (await _query_all(options, query)).items():
         if isinstance(answer, Error):
             found.silent[node] = answer
             continue
         since_ns.append(answer.past_since_ns)
+        missing.update((label, file.name) for file in answer.missing for label in file.label)
         for file in answer.file:
             is_valid = file.HasField("header")
             known = files.get((file.name, is_valid))
@@ -378,4 +380,8 @@ async def list_snapshots(options: Options, timeout: float) -> SnapshotList:
     if all(since_ns):
         found.past_since = EPOCH + datetime.timedelta(microseconds=-(-max(since_ns) // 1000))
     found += sorted(files.values(), key=lambda file: (file.name, file.header is not None), reverse=True)
+    listed = {name for file in found for name in (file.name, *file.labels)}
+    for label, name in sorted(missing.items()):
+        if label not in listed and name not in listed:
+            found.append(SnapshotFile(name, 0, (), None, "no node that responded has this file", (label,)))
     return found

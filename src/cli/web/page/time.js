@@ -363,13 +363,26 @@ function toggleComparison() {
     timelineCallbacks.compared();
 }
 
+/** Returns a warning about damaged files and about labels without an intact file, or "".
+ *  @param {any[]} files
+ *  @param {any[]} intact */
+function describeUnusable(files, intact) {
+    const usable = new Set(intact.flatMap((file) => file.labels ?? [])),
+        lost = [...new Set(files.flatMap((file) => file.labels ?? []))].filter((label) => !usable.has(label)),
+        damaged = files.filter((file) => !file.sound && !file.missing).length;
+    const problems = [
+        ...(lost.length ? [`No intact file for the ${lost.length > 1 ? "labels" : "label"} ${lost.join(", ")}`] : []),
+        ...(damaged ? [`${plural(damaged, "damaged file")} not shown`] : []),
+    ];
+    return problems.length ? `▲ ${problems.join("; ")}: see mcomp snapshot list.` : "";
+}
+
 /** Fetches the list of snapshots. The nodes send it newest first, by round. */
 export async function loadSnapshots() {
     try {
         const {items} = await fetchJson("snapshots", {}, true),
             valid = items.filter((/** @type {any} */ one) => one.sound);
-        const damaged = items.length - valid.length;
-        const problem = damaged ? `▲ ${plural(damaged, "damaged file")} not shown: see mcomp snapshot list.` : "";
+        const problem = describeUnusable(items, valid);
         Object.assign(snapshots, {
             is_known: true,
             problem: problem || (journal.problem && `Some may be missing: ${journal.problem}`),

@@ -284,6 +284,19 @@ static bool add_labels(struct rpc *rpc, Mcomp__Api__V1__Snapshot *snapshot, cons
     return true;
 }
 
+/** Returns false if there is no memory. The response borrows the texts. */
+static bool add_lost_labels(const struct list_call *state, Mcomp__Api__V1__ListSnapshotsResponse *response)
+{
+    size_t count;
+    struct lost_label *lost = listing_find_lost_labels(state->nodes, state->call.config.nodes, &count);
+    response->lost_labels = lost ? rpc_alloc(state->call.rpc, (count + 1) * sizeof *response->lost_labels) : NULL;
+    for (size_t i = 0; response->lost_labels && i < count; i++)
+        response->lost_labels[response->n_lost_labels++] =
+            (ProtobufCBinaryData){strlen(lost[i].label), (uint8_t *)lost[i].label};
+    free(lost);
+    return response->lost_labels != NULL;
+}
+
 static void respond_with_page(void *arg)
 {
     struct list_call *state = arg;
@@ -298,7 +311,7 @@ static void respond_with_page(void *arg)
     }
     Mcomp__Api__V1__Snapshot *page = rpc_alloc(rpc, state->page_size * sizeof *page);
     response.snapshots = rpc_alloc(rpc, state->page_size * sizeof(Mcomp__Api__V1__Snapshot *));
-    if (!page || !response.snapshots) {
+    if (!page || !response.snapshots || !add_lost_labels(state, &response)) {
         rpc_fail_no_memory(rpc);
         return;
     }
