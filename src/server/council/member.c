@@ -28,9 +28,9 @@
  * sooner. */
 #define STALE_LEADER_TICKS 50u
 
-#define UNRELATED_TEXT                                                                                                                                   \
-    "the node's two processes have unrelated data, perhaps because one runs on an old disk: if 'mcomp copies' reaches both, stop the one whose data is " \
-    "to be given up, run 'mcompd --reset' for it, and start it"
+#define UNRELATED_TEXT                                                                                                 \
+    "the node's two processes have unrelated data, perhaps because one of them runs on an old disk: if both respond, " \
+    "stop the one whose data is to be given up, run 'mcompd --reset' for it, and start it"
 
 #define MISSING_TEXT                                                                                                \
     "the council was recovered, and waits for the node's other process, which may have newer data: start it, on a " \
