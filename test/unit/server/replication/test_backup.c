@@ -16,8 +16,10 @@
 #include "copies.pb-c.h"
 #include "lib/run_id.h"
 #include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/resync.h"
 #include "storage/segment/segment.h"
 #include "server/replication/backup.h"
+#include "server/replication/backup_compare.h"
 #include "net/wire/wire.h"
 #include "server/recovery/lost_memory.h"
 
@@ -170,9 +172,72 @@ static void only_current_primary_may_send_records(void **state)
     tear_down(&env);
 }
 
+/** A record that stores one word at the start of the data. */
+struct word_record {
+    uint32_t bytes, range_count;
+    uint64_t offset, length, word;
+};
+
+/** Returns the checksum that stripe 0 has while it starts with `word`. */
+static Mcomp__Copies__V1__Checksum checksum_for_word(struct segment *segment, uint64_t word, uint64_t offset)
+{
+    static struct checksum_key words;
+    Mcomp__Copies__V1__Checksum checksum = MCOMP__COPIES__V1__CHECKSUM__INIT;
+    memcpy(segment->bytes, &word, sizeof word);
+    const struct stripe_checksum sum = stripe_compute_data_checksum(segment, 0, 42, &words);
+    memset(segment->bytes, 0, sizeof word);
+    checksum.offset = offset;
+    checksum.key = sum.key;
+    checksum.low = sum.sum[0];
+    checksum.high = sum.sum[1];
+    return checksum;
+}
+
+/** Applies records that store the words 1 and 2, with one checksum. Returns the number of mismatches, or -1 if the
+ *  message is refused. */
+static int apply_with_checksum(struct segment *segment, Mcomp__Copies__V1__Checksum checksum)
+{
+    const uint64_t data = (uint64_t)(segment->bytes - segment->object.base);
+    struct word_record records[] = {{sizeof *records, 1, data, 8, 1}, {sizeof *records, 1, data, 8, 2}};
+    Mcomp__Copies__V1__Records message = MCOMP__COPIES__V1__RECORDS__INIT;
+    Mcomp__Copies__V1__Checksum *checksums[] = {&checksum};
+    struct backup_mismatches mismatches = {0};
+    struct err err;
+    segment_follow_in_sync(segment, EPOCH);
+    message.reign = EPOCH;
+    message.records = (ProtobufCBinaryData){sizeof records, (uint8_t *)records};
+    message.n_checksums = 1;
+    message.checksums = checksums;
+    if (backup_apply_and_compare(segment, &message, &mismatches, &err) != MCOMP_OK)
+        return -1;
+    assert_memory_equal(segment->bytes, &records[1].word, 8);
+    assert_false(segment_is_resyncing(segment));
+    return (int)mismatches.count;
+}
+
+static void checksum_is_compared_at_its_offset(void **state UNUSED)
+{
+    static struct env env;
+    set_up(&env);
+    struct segment *segment = env.backup.segment;
+    for (uint64_t applied = 0; applied <= 2; applied++)
+        for (uint64_t word = 0; word <= 2; word++)
+            assert_int_equal(
+                apply_with_checksum(segment, checksum_for_word(segment, word, applied * sizeof(struct word_record))),
+                word != applied);
+    const uint64_t bad_offsets[] = {4, 8, 3 * sizeof(struct word_record)};
+    for (size_t i = 0; i < sizeof bad_offsets / sizeof *bad_offsets; i++)
+        assert_int_equal(apply_with_checksum(segment, checksum_for_word(segment, 0, bad_offsets[i])), -1);
+    Mcomp__Copies__V1__Checksum beyond = checksum_for_word(segment, 0, 0);
+    beyond.stripe = segment_stripe_count(segment);
+    assert_int_equal(apply_with_checksum(segment, beyond), -1);
+    tear_down(&env);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(records_from_old_connection_are_rejected),
-                                       cmocka_unit_test(only_current_primary_may_send_records)};
+                                       cmocka_unit_test(only_current_primary_may_send_records),
+                                       cmocka_unit_test(checksum_is_compared_at_its_offset)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
