@@ -212,7 +212,7 @@ def look_rows():
     yield "reclaim", {"id": 27, "reclaim": {"ticket": 7, "tight": True, "gapBytes": 65536, "user": "shop", "vacateFrom": 4096, "vacateTo": 8192}}, OK
     yield "reclaim_unwritten", {"id": 27, "reclaim": {"dropUnwritten": True}}, OK
     yield "end_copies", {"id": 27, "endCopies": {}}, OK
-    yield "compare_copies", {"id": 27, "compareCopies": {"ticket": 7, "keep": "KEEP_SECOND"}}, OK
+    yield "compare_copies", {"id": 27, "compareCopies": {"ticket": 7, "keep": "KEEP_SECOND"}}, PRECONDITION
     yield "clients", {"id": 27, "clients": {}}, OK
     yield "clients_after", {"id": 27, "clients": {"after": MAX64}}, OK
     yield "end_clients", {"id": 27, "endClients": {"user": "user eve", "address": "192.0.2.7"}}, OK
