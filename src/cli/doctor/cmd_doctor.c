@@ -705,7 +705,8 @@ static void check_structures(struct doctor *doctor, const struct checked_process
 static enum cli_exit examine(struct doctor *doctor)
 {
     struct checked_process *patients = doctor->processes;
-    const struct node_set uncompared = doctor->compares ? compare_copies_now(&doctor->findings, doctor->grid, cli_timeout_ms(doctor->cli)) : (struct node_set){0};
+    const struct node_set uncompared =
+        doctor->compares ? compare_copies_now(&doctor->findings, doctor->grid, cli_timeout_ms(doctor->cli)) : (struct node_set){0};
     uint32_t count, total = doctor_query(doctor, &count);
     if (check_answers(doctor, patients, count) > 0) { /* who is silent agrees with nobody */
         check_configuration(doctor, patients, total);
