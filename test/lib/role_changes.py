@@ -8,6 +8,7 @@ import os
 import pathlib
 import random
 import signal
+import time
 from collections.abc import Callable, Iterable
 
 from lib.replicated import HOME, SECOND, ReplicatedGrid
@@ -15,6 +16,7 @@ from lib.stall_meter import EXITED, read_stat
 from lib.waiting import idle, wait_until
 
 SAMPLES_MAX = 100
+POLL_S = 0.02
 FAULTS_PER_KILL = 4
 
 
@@ -25,6 +27,13 @@ def list_threads(pid: int, name: str) -> list[pathlib.Path]:
         with contextlib.suppress(*EXITED):
             threads += [task] if (task / "comm").read_bytes().strip() == name.encode() else []
     return threads
+
+
+def poll_until_runnable(threads: list[pathlib.Path]) -> None:
+    """Returns when one of the threads is runnable, or after POLL_S. It spins, since a change takes under 1 ms."""
+    end = time.monotonic() + POLL_S
+    while time.monotonic() < end and not any(read_stat(str(thread))[0] == b"R" for thread in threads):
+        pass
 
 
 def is_computing(thread: pathlib.Path) -> bool:
@@ -45,6 +54,7 @@ def stop_while_busy(pid: int, thread_name: str, rng: random.Random) -> bool:
         for _ in range(SAMPLES_MAX):
             os.kill(pid, signal.SIGCONT)
             idle(0.001 + rng.random() * 0.005)
+            poll_until_runnable(threads)
             os.kill(pid, signal.SIGSTOP)
             if any(is_computing(thread) for thread in threads):
                 return True
