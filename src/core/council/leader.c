@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/test_defects.h"
+#include "core/council/incarnation.h"
 
 /* Shortest timeout in ticks. One is not enough, because the first tick may come almost immediately. */
 #define TIMEOUT_TICKS_MIN 2u
@@ -100,7 +101,8 @@ static bool is_unresponsive(const struct council_leader *leader, const struct pr
 bool council_leader_record_poll(struct council_leader *leader, const struct council_table *table,
                                 const struct council_poll_request *poll)
 {
-    if (poll->node >= leader->nodes)
+    if (poll->node >= leader->nodes ||
+        incarnation_is_superseded(poll->start_id, table->row[poll->node].start_id[poll->side]))
         return true;
     struct node_state *state = &leader->state[poll->node];
     struct process_state *process = &state->process[poll->side];
@@ -167,7 +169,8 @@ void council_leader_tick(struct council_leader *leader)
 
 static bool is_starting(const struct process_state *process, const struct council_row *row, enum council_side side)
 {
-    return process->proposal == COUNCIL_START && process->start_id != row->start_id[side];
+    return process->proposal == COUNCIL_START && process->start_id != row->start_id[side] &&
+           !incarnation_is_superseded(process->start_id, row->start_id[side]);
 }
 
 /** Returns true if the primary requests `proposal`, and has seen the current state of its node's table row. */

@@ -72,7 +72,7 @@ bool council_leader_is_missing(const struct council_leader *leader, uint32_t nod
 uint64_t council_leader_next_token(struct council_leader *leader);
 
 /** Records a poll. Returns false and ignores the poll if its token is stale or from another leader: reply at once, and
- *  the process will poll again. */
+ *  the process will poll again. The poll of a superseded process (incarnation.h) is ignored too, but returns true. */
 bool council_leader_record_poll(struct council_leader *leader, const struct council_table *table,
                                 const struct council_poll_request *poll);
 

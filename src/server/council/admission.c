@@ -10,8 +10,10 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "config/addresses.h"
+#include "core/council/incarnation.h"
 #include "net/link/dialler.h"
 #include "net/wire/wire.h"
+#include "server/council/internal.h"
 
 #define ADDRESS_BYTES sizeof((struct config_endpoint){0}.text)
 
@@ -135,6 +137,15 @@ enum mcomp_status council_admission_check(struct council_admission *admission, c
         log_err(LOG_WARN, "council", "admit", "", err);
     memcpy(refused, shown, sizeof shown);
     return err->code;
+}
+
+bool council_admission_is_superseded(const struct council_admission *admission, struct council_voter *voter,
+                                     const struct identity *identity, const Mcomp__Copies__V1__Ask *ask)
+{
+    if (!ask->sender || !is_grid_process(admission->config, identity, ask->sender))
+        return false;
+    const struct council_row row = council_voter_row(voter, ask->sender->node);
+    return incarnation_is_superseded(ask->start, row.start_id[ask->sender->second ? COUNCIL_SECOND : COUNCIL_HOME]);
 }
 
 void council_admission_close(struct council_admission *admission)

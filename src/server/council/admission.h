@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Keeps a process out of the council unless it runs at the address that this voter's configuration lists for it.
  *
- *  The council takes any process that starts for the successor of the previous one. A machine that returns after it was
- *  replaced would thus evict its replacement, and could become a second primary with old data.
+ *  A machine that returns after it was replaced must not evict its replacement. Incarnation numbers show that at any
+ *  address, but only the address shows it for a process of version 0.9, or one that has been reset.
  *
  *  Each process reports the address in its own file. Two files may name the same place differently, as while IP
  *  addresses are changed to host names. So if the texts differ, the voter asks the process at the listed address what
@@ -15,6 +15,8 @@
 #include "config/config.h"
 #include "copies.pb-c.h"
 #include "net/tls/channel.h"
+
+struct council_voter;
 
 /** Use only on the loop's thread. The owner sets the first three fields, and zeroes the rest. */
 struct council_admission {
@@ -30,6 +32,11 @@ struct council_admission {
 MUST_CHECK enum mcomp_status council_admission_check(struct council_admission *admission,
                                                      const struct identity *identity,
                                                      const Mcomp__Copies__V1__Sender *sender, struct err *err);
+
+/** Returns true if a connection's first poll comes from a superseded process (core/council/incarnation.h), according to
+ *  the table of `voter`. A table that lags cannot cause a wrong refusal, so the voter need not be the leader. */
+bool council_admission_is_superseded(const struct council_admission *admission, struct council_voter *voter,
+                                     const struct identity *identity, const Mcomp__Copies__V1__Ask *ask);
 
 /** Ends all address queries, and frees their memory. Safe on a zeroed struct. */
 void council_admission_close(struct council_admission *admission);

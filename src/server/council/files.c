@@ -10,6 +10,7 @@
 
 #include "base/durable_file.h"
 #include "base/log.h"
+#include "server/council/incarnation_file.h"
 #include "server/council/raft/consensus.h"
 #include "server/recovery/state_file.h"
 
@@ -67,12 +68,13 @@ enum mcomp_status council_files_reset(const struct config *config, uint32_t node
                                       struct err *err)
 {
     char path[COUNCIL_PATH_BYTES];
-    enum mcomp_status code = MCOMP_OK;
+    const struct incarnation_file incarnation = {.config = config, .node = node, .side = side};
+    enum mcomp_status code = incarnation_file_remove(&incarnation, err);
     council_files_rollback_marker(config, node, side, path);
     (void)unlink(path);
     bool keep = has_state_files(config);
     if (keep && config->copies == 1)
-        return MCOMP_OK;
+        return code;
     for (uint32_t voter = 0; code == MCOMP_OK && voter < CONSENSUS_VOTERS_MAX; voter++)
         code = reset_voter(config, voter, keep, err);
     return code;

@@ -46,6 +46,7 @@ struct council_poll {
     uint64_t last_id, token;
     bool paused;
     bool was_rolled_back; /* A voter has reported that this process started with an old journal. */
+    bool is_superseded;   /* A voter has reported that this process's machine was replaced. */
     ev_timer tick;
     char wait_reason[ERR_TEXT_BYTES]; /* Human-readable reason why the leader has not sent a row. */
 };

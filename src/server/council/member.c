@@ -15,10 +15,12 @@
 #include "base/random.h"
 #include "base/test_defects.h"
 #include "copies.pb-c.h"
+#include "core/council/incarnation.h"
 #include "net/daemon/deadline.h"
 #include "net/wire/wire.h"
 #include "server/council/admission.h"
 #include "server/council/files.h"
+#include "server/council/incarnation_file.h"
 #include "server/council/internal.h"
 #include "server/monitor/process_status.h"
 #include "storage/segment/segment.h"
@@ -58,6 +60,8 @@ struct council_member {
     struct council_poll poll;
     struct council_admission admission;
     struct council_service service;
+    struct incarnation_file incarnation;
+    _Atomic bool is_superseded;  /* A process with a newer state directory has replaced this one. */
     struct council_voter *voter; /* owned; NULL if this process is not a voter */
     uint32_t leaderless_ticks;   /* Ticks without a leader. */
     uint32_t stale_ticks;        /* Consecutive ticks in which the leader's row was older than ours. */
@@ -78,7 +82,8 @@ struct council_member {
     enum council_obstacle obstacle;    /* From the leader's last reply. */
     bool stop_announced;               /* See council_member_announce_stop(). */
     bool is_loading;                   /* The process must not propose START yet (council_member_options.loading). */
-    bool has_started;                  /* The council has applied this process's START proposal. */
+    bool has_incarnation; /* `start_id` has the incarnation number, or that cannot be stored. START waits for this. */
+    bool has_started;     /* The council has applied this process's START proposal. */
     enum council_kind proposal;
     uint64_t proposal_entry;          /* Log entry of the table row that the proposal is based on. */
     struct pending_conn *pending;     /* owned */
@@ -93,7 +98,10 @@ static bool has_own_start_locked(const struct council_member *member)
 /** Picks a new start ID, so that the council sees a new process. */
 static void renew_start_id_locked(struct council_member *member)
 {
+    const struct incarnation_file *incarnation = &member->incarnation;
     member->start_id = random_nonzero();
+    if (incarnation->state == INCARNATION_STORED)
+        member->start_id = incarnation_build_start_id(incarnation->number, (uint32_t)member->start_id);
     member->has_started = false;
     member->proposal = COUNCIL_NOTHING;
 }
@@ -114,6 +122,51 @@ static void read_generation(struct council_member *member)
         member->generation = COUNCIL_GENERATION_NONE;
     else
         member->generation = found.generation == 0 ? 0 : COUNCIL_GENERATION_NONE + found.generation;
+}
+
+/* ---- incarnations ---- */
+
+/** Tells the process to exit, and keeps it from starting again. */
+static void mark_superseded(struct council_member *member)
+{
+    if (atomic_exchange(&member->is_superseded, true))
+        return;
+    member->options.changed(member->options.arg);
+    incarnation_file_mark_replaced(&member->incarnation);
+}
+
+/** Gives a state directory without a number the one after that in the leader's row. */
+static void choose_incarnation(struct council_member *member, const struct council_row *row)
+{
+    const enum incarnation_state state = member->incarnation.state;
+    const uint64_t current_id = row->start_id[member->options.side];
+    if (member->is_superseded || (state != INCARNATION_MISSING && state != INCARNATION_VOID))
+        return;
+    /* The directory was in use before there were numbers, and another one has taken a number since. */
+    if (state == INCARNATION_MISSING && member->options.predates_incarnations && incarnation_is_known(current_id))
+        mark_superseded(member);
+    else
+        incarnation_file_store(&member->incarnation, incarnation_get_next(current_id));
+}
+
+/** Lets the process propose START once its number is on disk, and detects that it has been superseded. */
+static void update_incarnation(struct council_member *member)
+{
+    const enum incarnation_state state = member->incarnation.state;
+    pthread_mutex_lock(&member->lock);
+    if (!member->has_incarnation && (state == INCARNATION_STORED || state == INCARNATION_UNWRITABLE)) {
+        member->has_incarnation = true;
+        renew_start_id_locked(member);
+    }
+    bool is_superseded = incarnation_is_superseded(member->start_id, member->row.start_id[member->options.side]);
+    pthread_mutex_unlock(&member->lock);
+    if (is_superseded || member->poll.is_superseded)
+        mark_superseded(member);
+}
+
+enum mcomp_status council_member_check_incarnation(struct council_member *member, struct err *err)
+{
+    return member->is_superseded ? incarnation_file_report_replaced(&member->incarnation, err) : MCOMP_OK;
 }
 
 /* ---- rows and proposals ---- */
@@ -159,6 +212,8 @@ static void on_leader_row(void *arg, const struct council_row *row, enum council
 {
     struct council_member *member = arg;
     record_row(member, row, true);
+    choose_incarnation(member, row);
+    update_incarnation(member); /* before the next poll, whose START a leader of version 0.9 would apply */
     LOCK_GUARD(&member->lock);
     const char *text = describe_obstacle(obstacle);
     if (text && member->obstacle != obstacle)
@@ -212,8 +267,8 @@ static void fill_poll(void *arg, struct council_poll_request *request)
         request->partner_unreachable = port_probe_is_closed(member->probe, request->node, member->row.side);
     if (member->is_loading)
         request->loading = 1 + (member->options.loading ? atomic_load(member->options.loading) : 0);
-    else if (deadline_is_stalled()) /* the leader then treats this process as unresponsive, but still sends it rows */
-        request->loading = 1;
+    else if (deadline_is_stalled() || !member->has_incarnation || member->is_superseded)
+        request->loading = 1; /* the leader then treats this process as unresponsive, but still sends it rows */
     else if (!member->has_started)
         request->proposal = COUNCIL_START;
     else if (member->proposal_entry == member->row.entry)
@@ -291,10 +346,10 @@ static void run_leader(struct council_member *member)
     }
 }
 
-static bool is_replaced(struct council_member *member)
+bool council_member_is_evicted(struct council_member *member)
 {
     LOCK_GUARD(&member->lock);
-    return member->has_started && !has_own_start_locked(member);
+    return member->is_superseded || (member->has_started && !has_own_start_locked(member));
 }
 
 /** Applies changes of leader or table, and replies to the polls that wait for them. */
@@ -302,15 +357,16 @@ static void process_changes(struct council_member *member)
 {
     struct council_voter *voter = member->voter;
     uint32_t before = member->service.leader;
+    update_incarnation(member);
     if (!voter) {
         member->service.leader = member->poll.leader;
-        council_poll_set_paused(&member->poll, is_replaced(member));
+        council_poll_set_paused(&member->poll, council_member_is_evicted(member));
         return;
     }
     bool led = council_voter_leader(voter);
     member->service.leader = council_voter_update_leader(voter);
     bool leads = council_voter_leader(voter);
-    council_poll_set_paused(&member->poll, leads || is_replaced(member));
+    council_poll_set_paused(&member->poll, leads || council_member_is_evicted(member));
     council_poll_suggest_leader(&member->poll, member->service.leader);
     if (leads && !(DEFECT(LOADING_STOPS_COUNCIL) && member->is_loading))
         run_leader(member);
@@ -401,12 +457,12 @@ static void tick_cb(struct ev_loop *loop UNUSED, ev_timer *watcher, int events U
     council_service_send_replies(&member->service, true);
     detect_new_council(member);
     check_old_disk(member);
-    if (atomic_exchange(&member->has_journal_news, false) && !is_replaced(member))
+    if (atomic_exchange(&member->has_journal_news, false) && !council_member_is_evicted(member))
         council_poll_all(&member->poll);
     update_status(member);
 }
 
-/** Returns true if the connection's first request may proceed. Otherwise sends an error and closes the connection. */
+/** Returns true if the connection's first request may proceed. Otherwise sends a refusal and closes the connection. */
 static bool admit_conn(struct council_member *member, struct channel *channel,
                        const Mcomp__Copies__V1__Request *request)
 {
@@ -414,13 +470,23 @@ static bool admit_conn(struct council_member *member, struct channel *channel,
         request->op_case == MCOMP__COPIES__V1__REQUEST__OP_JOIN  ? request->join->sender
         : request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK ? request->ask->sender
                                                                  : NULL;
-    struct err err;
-    if (council_admission_check(&member->admission, channel_peer(channel), sender, &err) == MCOMP_OK)
-        return true;
     Mcomp__Copies__V1__Response response = MCOMP__COPIES__V1__RESPONSE__INIT;
+    Mcomp__Copies__V1__AskResult result = MCOMP__COPIES__V1__ASK_RESULT__INIT;
+    struct err err;
+    /* This comes first, because a refusal of its address does not make a process stop serving. */
+    if (member->voter && request->op_case == MCOMP__COPIES__V1__REQUEST__OP_ASK &&
+        council_admission_is_superseded(&member->admission, member->voter, channel_peer(channel), request->ask)) {
+        result.superseded = true;
+        response.status = wire_status_put(MCOMP_OK);
+        response.result_case = MCOMP__COPIES__V1__RESPONSE__RESULT_ASK;
+        response.ask = &result;
+    } else if (council_admission_check(&member->admission, channel_peer(channel), sender, &err) != MCOMP_OK) {
+        response.status = wire_status_put(err.code);
+        response.message = err.text;
+    } else {
+        return true;
+    }
     response.id = request->id;
-    response.status = wire_status_put(err.code);
-    response.message = err.text;
     struct outgoing *out = outgoing_message(&response.base);
     if (out)
         (void)channel_send(channel, out->part, 1);
@@ -473,6 +539,7 @@ static void wake_cb(struct ev_loop *loop, ev_async *watcher, int events UNUSED)
     pthread_mutex_unlock(&member->lock);
     if (has_loaded)
         finish_loading(member);
+    update_incarnation(member);
     while (pending) {
         struct pending_conn *next = pending->next;
         dispatch_conn(member, pending);
@@ -531,7 +598,12 @@ static enum mcomp_status start_member(struct council_member *member, struct err 
     const struct config *config = member->options.config;
     uint32_t node = member->options.node;
     enum council_side side = member->options.side;
+    member->incarnation =
+        (struct incarnation_file){.config = config, .node = node, .side = side, .written = changed_cb, .arg = member};
+    if (incarnation_file_open(&member->incarnation, err) != MCOMP_OK)
+        return err->code;
     member->start_id = random_nonzero();
+    update_incarnation(member);
     read_generation(member);
     member->loop = ev_loop_new(EVFLAG_AUTO);
     if (!member->loop)
@@ -589,6 +661,7 @@ void council_member_close(struct council_member *member)
         ev_async_send(member->loop, &member->wake);
         pthread_join(member->thread, NULL);
     }
+    incarnation_file_wait(&member->incarnation);
     council_voter_close(member->voter);
     council_service_close(&member->service);
     council_admission_close(&member->admission);

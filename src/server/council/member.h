@@ -29,6 +29,7 @@ struct council_member_options {
     uint32_t node;
     enum council_side side;
     struct council_copy copy;
+    bool predates_incarnations; /* See struct persistent_state. */
     /** Borrowed counter that grows as the process replays its journal. If it is not NULL, the member only votes until
      *  council_member_restart(), and the leader treats the process as unresponsive. An early START, without a copy,
      *  could give the node to a dead partner. */
@@ -39,8 +40,8 @@ struct council_member_options {
     void *arg;
 };
 
-/** Starts the member's thread, which first proposes START. Errors: those of pthread_create(3) and, on a voter,
- *  consensus_open(). */
+/** Starts the member's thread, which first proposes START. Errors: those of incarnation_file_open(),
+ *  pthread_create(3) and, on a voter, consensus_open(). */
 MUST_CHECK enum mcomp_status council_member_open(struct council_member **member,
                                                  const struct council_member_options *options, struct err *err);
 
@@ -51,6 +52,13 @@ void council_member_restart(struct council_member *member, struct council_copy c
 /** Gets this node's newest row of the council's table, once the council has applied this process's START proposal.
  *  Otherwise returns false and writes the reason to `text`. Thread-safe. */
 bool council_member_row(struct council_member *member, struct council_row *row, char text[ERR_TEXT_BYTES]);
+
+/** Returns true if another process has started in this one's place, so that this one must not serve. Thread-safe. */
+bool council_member_is_evicted(struct council_member *member);
+
+/** Fails with FAILED_PRECONDITION once the process is known to be superseded (core/council/incarnation.h). It must then
+ *  exit. Thread-safe. */
+MUST_CHECK enum mcomp_status council_member_check_incarnation(struct council_member *member, struct err *err);
 
 /** Proposes a change of this node's roles to the council: BACKUP, SWITCH, or OUT for the partner. It is resent until
  *  the node's table row changes. NOTHING withdraws a proposal unless the leader has already acted on it. `entry` is the

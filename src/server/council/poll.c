@@ -190,6 +190,7 @@ static void frame_cb(void *arg, uint32_t node, const uint8_t *body, size_t bytes
         if (is_first || response->id == poll->voter[node].id)
             poll->voter[node].id = 0;
         poll->was_rolled_back |= result->rolled_back;
+        poll->is_superseded |= result->superseded;
         if (result->row)
             handle_row(poll, node, result);
         else

@@ -316,10 +316,11 @@ const char *comparison_copy_refusal(char text[ERR_TEXT_BYTES])
                  JOURNALS_DIFFER_TEXT ": node %" PRIu32 " lacks changes that it had stored. " REMEDY_TEXT,
                  node != PROOF_NO_NODE ? node : self.node);
     else if (doubt)
-        snprintf(text, ERR_TEXT_BYTES,
-                 "the journal of node %" PRIu32
-                 " is a copy of a file that was not closed cleanly, and may lack changes. " REMEDY_TEXT,
-                 self.node);
+        snprintf(
+            text, ERR_TEXT_BYTES,
+            "the journal of node %" PRIu32
+            " is a copy of a file that was not closed cleanly or has changed since, and may lack changes. " REMEDY_TEXT,
+            self.node);
     return text;
 }
 

@@ -6,6 +6,7 @@
 #include "base/lock_guard.h"
 #include "base/log.h"
 #include "net/daemon/deadline.h"
+#include "server/journal/sync_record.h"
 #include "server/journal/writer_internal.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/journaled.h"
@@ -148,6 +149,7 @@ enum mcomp_status writer_sync(struct journal_writer *writer, struct err *err)
     if (code == MCOMP_OK) {
         segment_journal_set_last(writer->options.segment, journal_synced_offset(writer->options.journal));
         atomic_store(&writer->durable_position, journal_durable_position(writer->options.journal));
+        sync_recorder_update(writer->options.recorder, writer->options.journal);
     }
     if (code == MCOMP_OK && (writer->options.follows || writer->options.start.history))
         writer_publish_stamp(writer);

@@ -15,6 +15,7 @@ struct feed;
 struct journal_progress;
 struct journal_recovery;
 struct persistent_state;
+struct sync_recorder;
 
 /** Lets another thread watch and cancel a replay. */
 struct journal_replay_progress {
@@ -37,6 +38,7 @@ struct node_journal {
     struct journal *file;              /* owned until it is passed to the writer */
     struct journal_writer *writer;     /* owned */
     struct journal_progress *progress; /* owned */
+    struct sync_recorder *recorder;    /* owned */
     const char *warning;               /* from journal_filesystem_warning() */
     bool is_new;                       /* the journal is empty */
     /* the journal replaces one that was in use, so its first base (checkpoint) must be durable before the node

@@ -23,6 +23,7 @@ struct feed;
 struct journal_writer;
 struct persistent_state;
 struct segment;
+struct sync_recorder;
 
 struct journal_writer_options {
     bool async; /* asynchronous mode: replies may be a second ahead of the disk */
@@ -38,6 +39,7 @@ struct journal_writer_options {
     /* for a primary with two copies: the history and the LSN of the next record; otherwise zero */
     struct journal_stamp start;
     struct persistent_state *state; /* borrowed */
+    struct sync_recorder *recorder; /* borrowed; may be NULL */
 };
 
 /** Returns true if the journal has space for a new base, or the rest of an interrupted one, and for concurrent client

@@ -25,6 +25,8 @@ void node_state_open(struct persistent_state *state, const struct config *config
     state->file_status = state_file_read(config->state, config->grid, node, &state->contents, &err);
     state->written = state->file_status == STATE_FILE_VALID;
     state->is_damaged = state->file_status == STATE_FILE_DAMAGED;
+    state->predates_incarnations = state->file_status == STATE_FILE_VALID && !state->contents.knows_incarnations;
+    state->contents.knows_incarnations = true;
     state->loss = state->contents.loss;
     state->loss_ns = state->contents.loss_ns;
     state->was_reset = state->file_status == STATE_FILE_NONE && state_file_was_reset(config, node);

@@ -19,6 +19,7 @@ struct persistent_state {
     const struct config *config; /* borrowed */
     uint32_t node;
     enum state_file_status file_status; /* result of reading the file at startup */
+    bool predates_incarnations;         /* version 0.9 or earlier wrote the file that was read at startup */
     pthread_mutex_t lock;               /* protects the fields below; not held during writes */
     pthread_cond_t write_ended;
     uint64_t write_started_ns;     /* start of the write in progress, or 0 */

@@ -41,6 +41,11 @@ const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *dir, 
     return format_path(path, dir, grid, node, "names");
 }
 
+const char *state_file_synced_path(char path[STATE_PATH_BYTES], const char *dir, const char *grid, uint32_t node)
+{
+    return format_path(path, dir, grid, node, "synced");
+}
+
 /* ---- reading ---- */
 
 #define SEGMENT "\nsegment "
@@ -49,6 +54,7 @@ const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *dir, 
 #define SNAPSHOTS "\nsnapshots 1\n"
 #define UNWRITTEN "\nunwritten 1\n"
 #define AWAITS_SNAPSHOT "\nawaits_snapshot 1\n"
+#define INCARNATIONS "\nincarnations 1\n"
 #define ZEROS "\nzeros "
 #define JOURNAL "\njournal "
 #define LOSS "\nloss "
@@ -62,6 +68,7 @@ static void parse_fields(struct state_file *contents, const char *text)
     contents->snapshots = strstr(text, SNAPSHOTS) != NULL;
     contents->is_unwritten = strstr(text, UNWRITTEN) != NULL;
     contents->awaits_snapshot = strstr(text, AWAITS_SNAPSHOT) != NULL;
+    contents->knows_incarnations = strstr(text, INCARNATIONS) != NULL;
     at = strstr(text, ZEROS);
     contents->empty_start_ns = at ? strtoull(at + sizeof ZEROS - 1, NULL, 16) : 0;
     at = strstr(text, JOURNAL);
@@ -150,6 +157,8 @@ enum mcomp_status state_file_write(const char *dir, const char *grid, uint32_t n
         body += snprintf(text + body, sizeof text - (size_t)body, "unwritten 1\n");
     if (contents->awaits_snapshot)
         body += snprintf(text + body, sizeof text - (size_t)body, "awaits_snapshot 1\n");
+    if (contents->knows_incarnations)
+        body += snprintf(text + body, sizeof text - (size_t)body, "incarnations 1\n");
     if (contents->empty_start_ns)
         body += snprintf(text + body, sizeof text - (size_t)body, "zeros %016" PRIx64 "\n", contents->empty_start_ns);
     if (contents->journal)
@@ -189,6 +198,7 @@ enum mcomp_status state_file_remove(const char *dir, const char *grid, uint32_t 
 {
     char path[STATE_PATH_BYTES];
     (void)unlink(state_file_names_path(path, dir, grid, node));
+    (void)unlink(state_file_synced_path(path, dir, grid, node));
     state_file_path(path, dir, grid, node);
     if (unlink(path) == 0)
         return durable_file_sync_directory(dir) ? MCOMP_OK : err_path(err, errno, dir, "cannot write to %s", dir);

@@ -46,6 +46,7 @@ struct state_file {
     struct start_snapshot start[STATE_STARTS_MAX]; /* most recent first */
     bool is_unwritten;                             /* the node has never held data, so a reboot loses nothing */
     bool awaits_snapshot;                          /* the node has taken part in no snapshot since it was reset */
+    bool knows_incarnations; /* a version after 0.9 wrote the file; see core/council/incarnation.h */
 };
 
 /** What a process knows about the node's past. A process that does not serve sends this as
@@ -75,8 +76,8 @@ MUST_CHECK enum mcomp_status state_file_write(const char *directory, const char 
  *  effort. */
 void state_file_preserve_damaged(const char *directory, const char *grid, uint32_t node);
 
-/** Deletes the state file and the saved names, as if the node never had data. Succeeds if there is none. Errors: those
- * of unlink(2). */
+/** Deletes the state file, the saved names and the record of the last sync, as if the node never had data. Succeeds if
+ * there is none. Errors: those of unlink(2). */
 MUST_CHECK enum mcomp_status state_file_remove(const char *directory, const char *grid, uint32_t node, struct err *err);
 
 /** Records that the operator deliberately deleted the node's data, by creating GRID.NODE.reset for the grid's current
@@ -93,6 +94,9 @@ void state_file_remove_reset_marker(const char *directory, const char *grid, uin
 /** Formats the path of the saved region directory (name_saver.h), or of another node's name table (saved_table.h), into
  * `path` and returns it. */
 const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);
+
+/** Formats the path of the record of the journal's last sync (sync_record.h) into `path` and returns it. */
+const char *state_file_synced_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);
 
 /** Formats the state file's path into `path` and returns it. */
 const char *state_file_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);

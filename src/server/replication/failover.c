@@ -392,12 +392,29 @@ static void start_exit(struct failover *failover)
     start_timer(failover, &failover->switch_timer, is_backup ? SWITCH_TIMEOUT_S : EXIT_DELAY_S);
 }
 
+/** Stops serving, because another process has started in this one's place. Exits if this one is superseded. */
+static void handle_eviction(struct failover *failover)
+{
+    ev_timer_stop(failover->loop, &failover->retry); /* it would act on the last row */
+    if (failover->server) {
+        log_line(LOG_ERROR, "copies", "stop", "", "another process has started in this one's place");
+        feed_set_deposed(failover->server->node.feed);
+        atomic_store(&failover->server->is_deposed, true);
+        stop_serving(failover);
+    }
+    enum mcomp_status code = council_member_check_incarnation(failover->council, failover->err);
+    if (code != MCOMP_OK)
+        exit_loop(failover, code);
+}
+
 static void row_changed_cb(struct ev_loop *loop UNUSED, ev_async *watcher, int events UNUSED)
 {
     struct failover *failover = watcher->data;
     struct council_row row;
     char text[ERR_TEXT_BYTES], waits[ERR_TEXT_BYTES];
-    if (failover->loader.started)
+    if (council_member_is_evicted(failover->council))
+        handle_eviction(failover);
+    if (failover->loader.started || failover->exiting)
         return;
     if (!council_member_row(failover->council, &row, text)) {
         snprintf(waits, sizeof waits, "this process does not know yet who serves node %" PRIu32 ": %.400s",
@@ -729,6 +746,7 @@ static enum mcomp_status start_components(struct failover *failover, struct err 
     struct council_member_options council = {.config = options->config,
                                              .node = options->node,
                                              .side = options->side,
+                                             .predates_incarnations = failover->lost.state.predates_incarnations,
                                              .changed = wake_cb,
                                              .arg = &failover->row_changed};
     difference_load(options->config, options->node, options->side == COUNCIL_SECOND);

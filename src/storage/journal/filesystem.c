@@ -64,6 +64,29 @@ bool journal_is_unclean_copy(const struct journal *journal)
            (before.inode != now.inode || keeps_birth_time(filesystem_type(journal->fd)));
 }
 
+bool journal_get_sync_point(const struct journal *journal, struct journal_sync_point *point)
+{
+    const struct journal_cursor *synced = &journal->synced;
+    *point = (struct journal_sync_point){journal->info.id, synced->next.position, synced->last};
+    return synced->last != 0 && !synced->in_gap;
+}
+
+bool journal_lacks_sync_point(const struct journal *journal, const struct journal_sync_point *point)
+{
+    struct journal_block_header block = {0};
+    /* A block's space is reused only after a new header, which has a position at or beyond the block's end. */
+    if (point->id != journal->info.id || point->position <= journal->header.synced_position ||
+        pread(journal->fd, &block, sizeof block, (off_t)point->offset) < 0)
+        return false;
+    return block.magic != JOURNAL_BLOCK_MAGIC || block.id != point->id ||
+           block.position + block.bytes < point->position;
+}
+
+bool journal_stat(const struct journal *journal, struct stat *file)
+{
+    return fstat(journal->fd, file) == 0;
+}
+
 bool journal_filesystem_is_volatile(const char *directory)
 {
     char path[JOURNAL_PATH_BYTES];

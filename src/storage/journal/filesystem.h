@@ -5,6 +5,27 @@
 #define STORAGE_JOURNAL_FILESYSTEM_H
 
 #include <stdbool.h>
+#include <stdint.h>
+#include <sys/stat.h>
+
+struct journal;
+
+/** Identifies the last block of a sync, so that a file elsewhere can record how far the journal has been. */
+struct journal_sync_point {
+    uint64_t id;       /* ID of the journal. */
+    uint64_t position; /* Position after the block's records. */
+    uint64_t offset;   /* Offset of the block in the file. */
+};
+
+/** Gets the point of the last sync. Returns false if there is none, or a replay would stop before it. */
+bool journal_get_sync_point(const struct journal *journal, struct journal_sync_point *point);
+
+/** Returns true if the point belongs to this journal, but its block has never been written to this file. A damaged
+ *  block counts as written if its header is still recognizable. Reads at most one page. */
+bool journal_lacks_sync_point(const struct journal *journal, const struct journal_sync_point *point);
+
+/** Calls fstat(2) on the journal's file. Returns false on failure. */
+bool journal_stat(const struct journal *journal, struct stat *file);
 
 /** Returns true if `directory`, or its nearest existing ancestor, is on tmpfs or ramfs. */
 bool journal_filesystem_is_volatile(const char *directory);

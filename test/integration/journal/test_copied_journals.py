@@ -6,6 +6,7 @@ accepts them."""
 from __future__ import annotations
 
 import json
+import os
 import pathlib
 import re
 import signal
@@ -17,6 +18,7 @@ from lib import case
 from lib.durable import DurableGrid
 from lib.journaled import Journaled
 from lib.replicated import HOME, SECOND
+from lib.snapshots import crc32c
 from lib.waiting import wait_until
 
 K = 1 << 20
@@ -104,6 +106,30 @@ def recorded_position(state_file):
 def forget_positions(grid):
     """Deletes the state files, which would show by themselves that a journal is old."""
     subprocess.run(["find", grid.path(""), "-name", "*.memory", "-delete"], check=True)
+
+
+def cut_power_and_overwrite(grid, journals, top, cut_power):
+    """Copies node 0's journals, adds 1 to its first word, cuts the power, and writes the copies over the journals. The
+    state files under `top` are left as if all that had taken less than a second."""
+
+    def read_records():
+        return [path.read_bytes()[:16] for path in top.rglob("*.0.*synced")]
+
+    states = {path: path.read_bytes() for path in top.rglob("*.0.*memory")}
+    save(*journals)
+    ends = read_records()
+    for _ in range(2):  # the first new record may be from before the copy
+        wait_until(lambda ends=ends: grid.mcomp("add", 0, 1) and all(new not in ends for new in read_records()))
+        ends = read_records()
+    cut_power()
+    put_back(*journals)
+    for path, content in states.items():
+        path.write_bytes(content)
+
+
+def move_to_earlier_boot(record, time_ns):
+    content = record.read_bytes()[:24] + struct.pack("<QQ", 1, time_ns)
+    record.write_bytes(content + struct.pack("<Q", crc32c(content)))
 
 
 class OneCopy(unittest.TestCase):
@@ -201,6 +227,32 @@ class OneCopy(unittest.TestCase):
                 grid.start(0)
                 self.assertEqual(values(grid, 1), [1])
 
+    def test_journal_that_is_overwritten_with_a_recent_copy_is_refused(self):
+        with Journaled(root='journal = "always"\njournal_reserve = false') as grid:
+            grid.mcomp("add", 0, 1)
+            grid.cut_power(0)
+            os.chmod(grid.journal(0), 0o660)  # as Kubernetes does for an fsGroup
+            grid.start(0)
+            self.assertEqual(values(grid, 1), [1])
+
+            state = pathlib.Path(grid.path("state"))
+            cut_power_and_overwrite(grid, [grid.journal(0)], state, lambda: grid.cut_power(0))
+            for _ in range(2):  # a restart accepts nothing
+                grid.start(0)
+                wait_for_refusal(grid, 0, COPY_REFUSAL)
+                grid.cut_power(0)
+
+            # After a reboot, only a file that has changed since is refused. Otherwise the disk has ignored a sync.
+            (record,) = state.glob("*.synced")
+            changed_ns = os.stat(grid.journal(0)).st_ctime_ns
+            move_to_earlier_boot(record, changed_ns - 60 * 10**9)
+            grid.start(0)
+            wait_for_refusal(grid, 0, COPY_REFUSAL)
+            grid.cut_power(0)
+            move_to_earlier_boot(record, changed_ns)
+            grid.start(0)
+            self.assertEqual(values(grid, 1), [1])
+
     def test_right_file_can_be_put_back(self):
         with self.make_grid('journal = "1s"\non_loss = "journal"') as grid:
             self.tear(grid)
@@ -266,6 +318,17 @@ class TwoCopies(unittest.TestCase):
             grid.start_processes(*grid.all_processes())
             self.assertEqual(values(grid, 1), [1])
             self.assertFalse(any(COPY_REFUSAL in grid.processes[0, side].log() for side in (HOME, SECOND)))
+
+    def test_journals_that_are_overwritten_with_recent_copies_are_refused(self):
+        with DurableGrid(root='journal = "always"\njournal_reserve = false') as grid:
+            grid.mcomp("add", 0, 1)
+            pair = [grid.journal(0, side) for side in (HOME, SECOND)]
+            cut_power_and_overwrite(grid, pair, pathlib.Path(grid.path("")), lambda: grid.cut_power(0, 1))
+            grid.start_machines(0, 1)
+            wait_for_refusal(grid, 0, COPY_REFUSAL)
+            wait_until(lambda: all(COPY_REFUSAL in grid.processes[0, side].log() for side in (HOME, SECOND)))
+            accept(grid)
+            self.assertEqual(values(grid, 1), [1])
 
     def test_node_that_serves_two_old_journals_stops_when_a_witness_starts(self):
         with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:

@@ -8,6 +8,7 @@ MCOMP_TEST_SEED changes the damage; MCOMP_TEST_SCALE sets the number of rounds."
 import glob
 import json
 import os
+import pathlib
 import random
 import re
 import shutil
@@ -83,6 +84,12 @@ def state_file(grid, node=0):
     return grid.path(f"state/{grid.name}.{node}.memory")
 
 
+def roll_back_state(grid, node=0):
+    """Puts the saved state file back, and deletes the newer record of the journal's last sync."""
+    shutil.copy(grid.path("state.saved"), state_file(grid, node))
+    pathlib.Path(state_file(grid, node)).with_suffix(".synced").unlink(missing_ok=True)
+
+
 def count(grid, times=0, node=0):
     """Increments two counters atomically, `times` times, and returns their value."""
     addresses = [(node << 20) + offset for offset in (0, 500000)]
@@ -124,7 +131,7 @@ class Journals(unittest.TestCase):
             shutil.copy(state_file(grid), grid.path("state.saved"))
             for _ in range(ROUNDS):
                 write_prefix(grid.journal(), damage(intact, rng), size)
-                shutil.copy(grid.path("state.saved"), state_file(grid))
+                roll_back_state(grid)
                 before = fingerprint(grid.journal())
                 refusal = try_start(grid)
                 if refusal is None:
@@ -207,7 +214,7 @@ class Journals(unittest.TestCase):
             self.assertNotIn("rolled back", grid.servers[1].log())
             grid.cut_power(1)
             write_prefix(grid.journal(1), image, size)
-            shutil.copy(grid.path("state.saved"), state_file(grid, 1))
+            roll_back_state(grid, 1)
             grid.kill(0)  # after a mark, it could prove that the journal is old, and node 1 would refuse to serve
             grid.start(1)
             grid.start(0)

@@ -23,6 +23,7 @@ from lib.certificates import Authority
 from lib.grid import SANITIZER_MARKS, Port, program
 from lib.pairs import Cable
 from lib.replicated import PRIMARY, ReplicatedGrid
+from lib.snapshots import crc32c
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import SCHEMA, Closed, Connection, request
 
@@ -498,8 +499,13 @@ class ChangedAddresses(unittest.TestCase):
         grid.wait_for_two_copies()
         wait_until(lambda: any("a voter joins" in process.log() for process in grid.past), what="the new voter")
 
+        # Once the markers are deleted, as by a reset, only the addresses show that the machine was replaced.
+        for name in f"{grid.name}.1.replaced", f"{grid.name}.0.second.replaced":
+            wait_until(lambda name=name: os.path.exists(grid.path(f"old/state/{name}")), what="the refusal")
         for member in old:
             member.stop()
+        for marker in pathlib.Path(grid.path("old/state")).glob("*.replaced"):
+            marker.unlink()
         old = self.start_old_machine(grid, ports)
         for member in old:
             wait_until(lambda one=member: one.rows or "belongs at" in "".join(one.log) + one.reason_for_no_row())
@@ -522,6 +528,103 @@ class ChangedAddresses(unittest.TestCase):
             grid.wait_for_two_copies()
             grid.cut_power(2)  # the takeover needs the vote of machine 1
             wait_until(lambda: grid.status(2, 1).get("copy_role") == PRIMARY, what="the takeover")
+
+
+def copy_config(config: str, machine: str) -> str:
+    """Copies mcomp.cfg to the directory of a new machine, which thus has an empty state directory."""
+    os.makedirs(machine, exist_ok=True)
+    return shutil.copy(config, machine)
+
+
+def count_new_voters(grid: Council) -> int:
+    return sum("a voter joins" in line for node in (0, 2) for line in grid.process[node, HOME].log)
+
+
+class ReplacedMachines(unittest.TestCase):
+    """The old machine and its replacement have the same mcomp.cfg."""
+
+    def test_earlier_machines_are_refused_after_a_restart_of_the_council(self) -> None:
+        voter = 1, HOME
+        with Council() as grid:
+            grid.start_paired()
+            configs = [grid.config, *(copy_config(grid.config, f"{grid.folder}/{name}") for name in ("b", "c"))]
+            for config in configs[1:]:
+                grid.process[voter].stop()
+                grid.process[voter] = Member(config, *voter, "lost", grid.ports[voter].number)
+                grid.wait(1, SECOND, "alone")
+                wait_until(lambda config=config: count_new_voters(grid) >= configs.index(config), what="the new voter")
+            grid.propose_until(1, SECOND, "backup", (SECOND, "backup"))
+            grid.process[2, HOME].kill()
+            grid.wait(2, SECOND, "alone", of=[SECOND])  # so the two other voters have all entries
+            for process in grid.process.values():
+                process.kill()
+
+            # An old voter connects first, and node 0 has a majority only with the replacement.
+            grid.start((0, HOME))
+            for config in configs[:2]:
+                with contextlib.closing(Port()) as port:
+                    old = Member(config, *voter, "whole", port.number)
+                    self.addCleanup(old.stop)
+                    if config == configs[0]:
+                        wait_until(
+                            lambda: "to elect" in grid.process[0, HOME].reason_for_no_row(), what="the old voter"
+                        )
+                        grid.process[voter].stop()
+                        grid.process[voter] = Member(configs[2], *voter, "whole", grid.ports[voter].number)
+                    marker = pathlib.Path(config).parent / "state/council.1.replaced"
+                    wait_until(lambda old=old, marker=marker: old.rows or marker.exists(), what="a refusal")
+                    self.assertEqual(old.rows, [])
+                    old.stop()
+            grid.start((1, SECOND))
+            wait_until(lambda: grid.row(1) and grid.row(1) == grid.row(1, SECOND), what="the replacement's row")
+
+    def test_servers_stop_and_say_why(self) -> None:
+        process = 0, 1  # a second process, so that the council keeps its members
+        with ReplicatedGrid(own_disks=True) as grid, contextlib.closing(Port()) as port:
+
+            def start_in_its_place(config: str) -> Member:
+                member = Member(config, 0, SECOND, "whole", port.number)
+                self.addCleanup(member.stop)
+                wait_until(lambda: member.row, what="the start of the other process")
+                return member
+
+            def assert_refused() -> None:
+                server = grid.processes[process]
+                server.killed = True
+                self.assertEqual(server.process.wait(PATIENCE_S), 1)
+                self.assertRegex(server.log(), "this machine was replaced.*'mcompd --node 0 --second --reset'")
+
+            def restart_and_serve() -> None:
+                grid.start_processes(process)
+                wait_until(lambda: grid.status(*process).get("copy_role") == PRIMARY, what="the second process")
+
+            grid.mcomp("write", 0, "--text", "data")
+            grid.kill_process(0, 0)
+            wait_until(lambda: grid.status(*process).get("copy_role") == PRIMARY, what="the takeover")
+
+            # A process with the same state directory, as on a cloned disk, only evicts it.
+            start_in_its_place(grid.config_of(*process)).stop()
+            wait_until(lambda: grid.status(*process).get("copy_role") not in (None, PRIMARY), what="the eviction")
+            grid.kill_process(*process)
+            restart_and_serve()
+
+            start_in_its_place(copy_config(grid.config_of(*process), grid.path("new"))).stop()
+            assert_refused()
+            grid.start_processes(process)
+            assert_refused()
+
+            # A state directory that version 0.9 has written last has no number.
+            state = pathlib.Path(grid.disk(1, f"state/{grid.name}.0.second.memory"))
+            text = state.read_bytes().replace(b"incarnations 1\n", b"").rpartition(b"crc32c")[0]
+            state.write_bytes(text + b"crc32c %08x\n" % crc32c(text))
+            state.with_suffix(".incarnation").unlink()
+            state.with_suffix(".replaced").unlink()
+            grid.start_processes(process)
+            assert_refused()
+
+            state.with_suffix(".replaced").unlink()  # the operator chooses this disk after all
+            restart_and_serve()
+            self.assertEqual(grid.mcomp("read", "--raw", 0, 4).stdout, b"data")
 
 
 if __name__ == "__main__":

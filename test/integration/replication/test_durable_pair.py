@@ -125,6 +125,7 @@ class Pair(DurableGrid):
             self.disk(self.machine_of(1, side), f"*/{self.name}.1{'.second' if side == SECOND else ''}.memory")
         )
         assert len(states) == 1
+        states.append(states[0].removesuffix("memory") + "synced")
         files = {}
         with self.frozen(1, side):
             for path in (*states, self.journal(1, side)):

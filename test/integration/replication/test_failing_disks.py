@@ -426,6 +426,8 @@ class LostDisk(unittest.TestCase):
             grid.lose_disk(0)
             for i, directory in enumerate(directories):
                 shutil.move(f"{grid.journal_root}/old{i}", directory)
+            for number in pathlib.Path(grid.disk(0, "state")).glob("*.incarnation"):  # or the disk would be refused
+                number.unlink()
             grid.start_machines(0, 1, 2)
             self.assertEqual(read(grid), b"later")
             grid.wait_for_two_copies()

@@ -91,8 +91,9 @@ static enum mcomp_status check_join(const struct transport *transport, const str
                        transport->voters - 1, transport->self);
     const struct transport_peer *peer = &transport->peer[sender->node];
     /* A newcomer has passed council_admission_check(), so a voter at another address is no longer listed. At the same
-     * address, the newcomer is rejected; if the old connection is dead, it times out shortly. */
-    if (peer->inbound && peer->id != join->id &&
+     * address, the newcomer is rejected; if the old connection is dead, it times out shortly. But the voter that
+     * our log names always gets in, or a replaced machine that connects first could prevent an election. */
+    if (peer->inbound && peer->id != join->id && engine_voter_id(transport->engine, sender->node) != join->id &&
         (!sender->address[0] || strcmp(sender->address, peer->inbound->address) == 0))
         return err_set(err, MCOMP_UNAVAILABLE,
                        "another server speaks for node %" PRIu32 ": if it runs twice, stop one of them", sender->node);

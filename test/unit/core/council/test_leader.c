@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "core/council/incarnation.h"
 #include "core/council/leader.h"
 
 #define MS 1000000ull
@@ -711,6 +712,45 @@ static void distrusted_table_reports_a_missing_process(void **state)
     close_council(&council);
 }
 
+static void superseded_process_cannot_start(void **state UNUSED)
+{
+    struct council council = create_paired();
+    uint8_t bytes[COUNCIL_TABLE_BYTES_MAX];
+    for (unsigned i = 0; i < 300; i++) { /* the numbers wrap around */
+        const uint64_t old_id = council.start[COUNCIL_SECOND];
+        const uint64_t new_id = incarnation_build_start_id(incarnation_get_next(old_id), i);
+        struct council_entry entry;
+        council.start[COUNCIL_SECOND] = new_id;
+        deliver(&council, COUNCIL_SECOND, COUNCIL_START);
+        if (i == 0) { /* removes the backup */
+            assert_nothing(&council);
+            deliver(&council, COUNCIL_HOME, COUNCIL_NOTHING);
+            assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+            continue;
+        }
+        /* The old process polls while its replacement's START is in flight. */
+        assert_true(council_leader_next_entry(council.council_leader, &council.table, 1, &entry));
+        council.start[COUNCIL_SECOND] = old_id + 1;
+        deliver(&council, COUNCIL_SECOND, COUNCIL_START);
+        assert_true(council_table_apply(&council.table, &entry));
+        assert_nothing(&council);
+
+        /* A new leader has only the compacted table. */
+        council_table_encode(&council.table, bytes);
+        assert_true(council_table_decode(&council.table, bytes, council_table_bytes(&council.table)));
+        start_leader(&council);
+        deliver(&council, COUNCIL_SECOND, COUNCIL_START);
+        assert_nothing(&council);
+
+        council.start[COUNCIL_SECOND] = new_id + 1000; /* the replacement restarts */
+        deliver(&council, COUNCIL_SECOND, COUNCIL_START);
+        assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+    }
+    report_start(&council, COUNCIL_SECOND, true); /* as version 0.9 does, without a number */
+    assert_next(&council, COUNCIL_START, COUNCIL_SECOND);
+    close_council(&council);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -738,6 +778,7 @@ int main(void)
         cmocka_unit_test(lost_proposal_is_retried),
         cmocka_unit_test(timeout_restarts_after_both_were_unreachable),
         cmocka_unit_test(unknown_node_is_ignored),
+        cmocka_unit_test(superseded_process_cannot_start),
         cmocka_unit_test(unreachable_primary_is_removed),
         cmocka_unit_test(distrusted_table_yields_to_the_newer_copy),
         cmocka_unit_test(distrusted_table_promotes_no_copy_that_may_be_stale),

@@ -82,6 +82,16 @@ bool council_member_row(struct council_member *self, struct council_row *row, ch
     return row->entry > 0;
 }
 
+bool council_member_is_evicted(struct council_member *self UNUSED)
+{
+    return false;
+}
+
+enum mcomp_status council_member_check_incarnation(struct council_member *self UNUSED, struct err *err UNUSED)
+{
+    return MCOMP_OK;
+}
+
 void council_member_propose(struct council_member *self, enum council_kind wish, uint64_t seen)
 {
     (void)self;
