@@ -486,7 +486,7 @@ class Histories(unittest.TestCase):
             grid.cut(HOME, SECOND)
             put_back()
             grid.start_processes(*grid.all_processes())
-            self.assert_second_keeps_its_data(grid, "perhaps because one of them runs on an old disk")
+            self.assert_second_keeps_its_data(grid, "runs on an old disk")
             if "unrelated data" not in grid.status(1, HOME)["copy_text"]:
                 self.skipTest("the node had lost its backup before the power cut")
             grid.stop_side(HOME)
