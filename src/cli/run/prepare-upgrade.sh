@@ -27,7 +27,7 @@ is_copy() {
 is_follower() { [ "$(read_number $STAMP_ATTACH 8)" = 0 ]; }
 
 # Succeeds if the follower has received the primary's data. Until then, its records belong to its own data, and must stay.
-# This is the test of unfinished_is_obsolete() in src/storage/segment/unfinished.c.
+# This is the test of has_followed() in src/storage/segment/unfinished.c.
 has_followed() {
     [ "$(read_number $FILLING 4)" != 0 ] ||
         { [ "$(read_number $POSITION 8)" != 0 ] && [ "$(read_number $EPOCH 8)" = "$(read_number $((records + 8)) 8)" ]; }
