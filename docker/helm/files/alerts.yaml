@@ -344,7 +344,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} snapshots on {{ $labels.machine }} are damaged"
-          description: "mcomp snapshot list names them. Check the disk, run mcomp snapshot now, and delete them."
+          description: "mcomp snapshot list names them. Check the disk, run mcomp snapshot now, and delete those without a label."
       - alert: McompFullSnapshotOverdue
         expr: max by (grid) (mcomp_snapshot_full_overdue * on (instance) group_left (grid) mcomp_info) > 0
         for: 1h
