@@ -13,7 +13,7 @@ from lib.stall_meter import read_stat
 from lib.waiting import wait_until
 
 WRITE, UPDATE = 1, 4  # values of enum redo_valid
-TAILS_AT, TAIL_BYTES, TAIL_CURRENT_AT, OWNER_PID_AT = 512, 256, 1024, 1040
+TAILS_AT, TAIL_BYTES, TAIL_CURRENT_AT, ATTACH_COUNT_AT, OWNER_PID_AT = 512, 256, 1024, 1032, 1040
 SAMPLES = 200
 
 
@@ -26,9 +26,18 @@ def list_valid_records(segment: Path) -> list[int]:
         return [mark for mark in marks if mark]
 
 
-def read_server_pid(segment: Path) -> int:
+def _read_number(segment: Path, offset: int, length: int) -> int:
     with segment.open("rb", buffering=0) as file:
-        return int.from_bytes(os.pread(file.fileno(), 4, OWNER_PID_AT), "little")
+        return int.from_bytes(os.pread(file.fileno(), length, offset), "little")
+
+
+def read_server_pid(segment: Path) -> int:
+    return _read_number(segment, OWNER_PID_AT, 4)
+
+
+def read_attach_count(segment: Path) -> int:
+    """The count grows with each start of a server, and with each change of its role."""
+    return _read_number(segment, ATTACH_COUNT_AT, 8)
 
 
 def try_to_suspend(segment: Path, kind: int) -> bool:

@@ -24,7 +24,7 @@ from lib import case, network, releases
 from lib.grid import SHARED_MEMORY, Daemon, program, random_digits
 from lib.pairs import segment_data
 from lib.python_client import mcomp
-from lib.redo_records import UPDATE, WRITE, list_valid_records, read_server_pid, try_to_suspend
+from lib.redo_records import UPDATE, WRITE, list_valid_records, read_attach_count, read_server_pid, try_to_suspend
 from lib.replicated import BACKUP, PRIMARY
 from lib.requirements import has_libraft
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
@@ -145,6 +145,7 @@ class UpgradeTestCase(unittest.TestCase):
             self.machines.append(Machine(self.top / str(i), memory, hosts.launcher(i), self.config.read_text()))
             self.addCleanup(self.machines[i].close)
             self.machines[i].start()
+        self.attach_counts: dict[Path, int] = {}  # of the segments with an old record
         self.homes, self.seconds = [], []
         for node, other in zip(MACHINES, (1, 2, 0)):
             file = f"mcomp.{name}.{node}"
@@ -162,16 +163,20 @@ class UpgradeTestCase(unittest.TestCase):
         """Kills a node's second process while it is the primary, and has a valid redo record. It resyncs, and then
         remains a backup that holds the record."""
         home, second = self.homes[node], self.seconds[node]
+
+        def try_to_suspend_primary() -> bool:
+            home.restart(signal.SIGTERM)  # the second process serves until the failback
+            wait_until(lambda: try_to_suspend(second.segment, kind) or home.read_role() == PRIMARY, what="a change")
+            role = wait_until(lambda: (role := home.read_role()) != BACKUP and role, what="a takeover")
+            if role == PRIMARY and list_valid_records(second.segment):
+                return True
+            os.kill(read_server_pid(second.segment), signal.SIGCONT)  # it has failed back, or was serving alone
+            return False
+
         with repeat(change):
-            outcome = None
-            while outcome != "suspended":
-                home.restart(signal.SIGTERM)  # the second process serves until the failback
-                outcome = wait_until(
-                    lambda: "suspended" if try_to_suspend(second.segment, kind) else home.read_role() == PRIMARY,
-                    what="a long change",
-                )
-            home.wait_for_role(PRIMARY)
+            wait_until(try_to_suspend_primary, what="a primary that is suspended in a change")
         second.restart(signal.SIGKILL)
+        self.attach_counts[second.segment] = read_attach_count(second.segment)
         self.assertEqual(list_valid_records(second.segment), [kind])
 
     def leave_old_write(self, node: int) -> Callable[[], None]:
@@ -192,12 +197,12 @@ class UpgradeTestCase(unittest.TestCase):
 
 
 class UpgradeSteps(UpgradeTestCase):
-    def assert_refusals(self, expected: list[int]) -> None:
-        """Requires that the new version's check refuses exactly these machines."""
-        for number, machine in enumerate(self.machines):
-            done = machine.run(program("mcomp"), "config", "check", machine.config)
-            self.assertEqual(done.returncode, number in expected, done.stderr)
-            self.assertEqual("prepare-upgrade.sh" in done.stderr, number in expected, done.stderr)
+    def list_refused_machines(self) -> list[int]:
+        """Runs the new version's check on each machine."""
+        results = [machine.run(program("mcomp"), "config", "check", machine.config) for machine in self.machines]
+        for done in results:
+            self.assertEqual(done.returncode, "prepare-upgrade.sh" in done.stderr, done.stderr)
+        return [number for number, done in enumerate(results) if done.returncode]
 
     def prepare(self, machine: Machine) -> None:
         done = machine.run("sh", stdin=PREPARE_SCRIPT.read_text())  # as in a container
@@ -210,17 +215,27 @@ class UpgradeSteps(UpgradeTestCase):
         machine.start()
         self.wait_for_grid(machine)
 
-    def check_upgrade(self, durability: str, languages: tuple[str, ...] = LANGUAGES) -> None:
-        self.install(durability)
-        programs = RunningPrograms(self, self.top, languages)
-        # The upgrades of machines 0 and 1 hand these nodes to backups that still run the old version.
-        checks = [self.leave_old_write(0), self.leave_old_update(1)] if self.has_copies else []
-        self.wait_for_grid(self.machines[0])
-        self.assert_refusals([1, 2] if self.has_copies else [])
-        with programs.run(self.config):
+    def start_and_prepare(self, durability: str) -> list[Callable[[], None]]:
+        """Starts a grid, gives its backups old records, and prepares it. Returns the functions that check its data."""
+        while True:
+            self.install(durability)
+            # The upgrades of machines 0 and 1 hand these nodes to backups that still run the old version.
+            checks = [self.leave_old_write(0), self.leave_old_update(1)] if self.has_copies else []
+            self.wait_for_grid(self.machines[0])
+            refused = self.list_refused_machines()
             for machine in self.machines:
                 self.prepare(machine)
-            self.assert_refusals([])
+            if all(read_attach_count(segment) == count for segment, count in self.attach_counts.items()):
+                break
+            self.doCleanups()  # a stall has made an old backup take over, and apply its record, before the upgrade began
+        self.assertEqual(refused, [1, 2] if self.has_copies else [])
+        self.assertEqual(self.list_refused_machines(), [])
+        return checks
+
+    def check_upgrade(self, durability: str, languages: tuple[str, ...] = LANGUAGES) -> None:
+        checks = self.start_and_prepare(durability)
+        programs = RunningPrograms(self, self.top, languages)
+        with programs.run(self.config):
             for machine in self.machines:
                 self.upgrade(machine)
                 programs.wait_for_calls()
