@@ -340,11 +340,17 @@ class Advice(unittest.TestCase):
             grid.cut_power(1)
             os.truncate(grid.journal(0, SECOND), MIB)
             grid.start_machines(1)
-            remedy = b"run 'mcompd --node 0 --second --reset'. Otherwise see docs/run/recovery.md\n"
-            wait_until(
-                lambda: grid.mcomp("copies", check=False).stderr.count(remedy) == 2,
-                what="both processes to show the whole remedy",
-            )
+            ending = b"'mcomp copies' has the remedy. Otherwise see docs/run/recovery.md\n"
+            remedy = b"run 'mcompd --node 0 --second --reset', and start it\n"
+
+            def has_whole_remedy() -> bool:
+                messages = grid.mcomp("copies", check=False).stderr
+                return messages.count(ending) == 2 and remedy in messages
+
+            wait_until(has_whole_remedy, what="both processes to show the whole remedy")
+            grid.kill_process(0, HOME)
+            shown = grid.mcomp("copies", "--timeout", "3s", check=False)
+            self.assertNotIn(b"--reset", shown.stdout + shown.stderr)
 
     def test_doctor_suspects_the_disks_if_only_the_backup_answers(self) -> None:
         """Two voters are suspended, so the backup cannot take over."""
