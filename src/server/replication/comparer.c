@@ -147,6 +147,9 @@ static void add_mismatch(struct pass *pass, uint32_t stripe)
     if (pass->difference.bytes == 0)
         pass->difference = (struct copy_difference){.first_offset = extent.offset, .found_ns = clock_utc_ns()};
     pass->difference.bytes += extent.bytes;
+    pthread_mutex_lock(&pass->comparer->lock);
+    pass->comparer->is_equal = false; /* the result of the last pass is obsolete */
+    pthread_mutex_unlock(&pass->comparer->lock);
     if (difference_get().bytes == 0) /* at once, because a change of role may cancel the pass */
         difference_set(&pass->difference);
 }

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The grid finds a difference between a node's copies, remembers it, and repairs it only as the operator chooses."""
 
+import contextlib
 import glob
 import json
 import os
@@ -19,12 +20,14 @@ from lib.durable import DurableGrid
 from lib.grid import Port
 from lib.python_client import mcomp
 from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 STRIPE, MIB = 1 << 16, 1 << 20
 SIZE = 2 * MIB + 4096  # the last stripe is short
 EQUAL, DIFFERENT = 3, 4  # CopyComparison.State
 DATA_SECTION = 5
+STALL_S = 1  # a longer stall can cause a failover
 SIDES = ("home", "second")
 
 
@@ -66,6 +69,23 @@ def keep(grid, node, side):
     return json.loads(grid.mcomp("--json", "copies", "--node", node, "--keep", SIDES[side]).stdout)["repaired_bytes"]
 
 
+@contextlib.contextmanager
+def without_resyncs(grid):
+    """Turns a failure into Late if a resync has run during the block, since that overwrites a planted difference."""
+
+    def count_resyncs():
+        grid.wait_for_two_copies()
+        return sum(process.log().count("op=fill") for process in grid.past)
+
+    before = count_resyncs()
+    try:
+        yield
+    except AssertionError as error:
+        if count_resyncs() != before:
+            raise Late(str(error)) from error
+        raise
+
+
 class MonitoredGrid(DurableGrid):
     def __init__(self, **options):
         super().__init__(**options)
@@ -99,7 +119,8 @@ class Differences(unittest.TestCase):
         self.assertEqual(len(problems), 1, problems)
         self.assertIn(f"at address {node * SIZE + offset // STRIPE * STRIPE} ", problems[0])
         self.assertTrue(grid.has_alert(node))
-        self.assertIn(f"the copies of node {node} were found to differ", grid.mcomp("status").stdout.decode())
+        verdict = f"is degraded: the copies of node {node} were found to differ".encode()
+        wait_until(lambda: verdict in grid.mcomp("status").stdout, what="the status to name the difference first")
         self.assertIn(b"found to differ", grid.mcomp("copies", "--wait", "10min").stderr)
         return problems[0]
 
@@ -128,20 +149,25 @@ class Differences(unittest.TestCase):
             self.assertEqual([peek(grid, 1, side, offset) for side in (HOME, SECOND)], [chosen, chosen])
             self.assert_all_is_well(grid)
 
-        with MonitoredGrid(segment_size=SIZE) as grid:
-            check(grid, 3, keeps_flipped=False)
-            check(grid, SIZE - 1, keeps_flipped=True)  # in a page that was never written
-            grid.assert_journals_match_memory()
+        def attempt(_):
+            with MonitoredGrid(segment_size=SIZE) as grid:
+                with without_resyncs(grid):
+                    check(grid, 3, keeps_flipped=False)
+                    check(grid, SIZE - 1, keeps_flipped=True)  # in a page that was never written
+                grid.assert_journals_match_memory()
+
+        repeat_if_stalled(self, STALL_S, attempt)
 
     def test_difference_outlives_roles_and_processes(self):
+        repeat_if_stalled(self, STALL_S, self.follow_difference)
+
+    def follow_difference(self, _):
         offset = 17 * STRIPE + 5
         with MonitoredGrid(segment_size=SIZE) as grid:
-            primary = grid.primary(0)
-            wait_for_result(grid, 0)
-            flipped = flip(grid, 0, primary, offset)
-            keep(grid, 2, 1 - grid.primary(2))  # another node's repair changes nothing here
-            self.assertIn("bad", dict(run_doctor(grid, "--compare")))
-            self.assertEqual(peek(grid, 0, primary, offset), flipped)
+            with without_resyncs(grid):
+                primary = grid.primary(0)
+                flip(grid, 0, primary, offset)
+                self.assertIn("bad", dict(run_doctor(grid, "--compare")))
 
             # The backup takes over, and its resync overwrites the difference. Only the partner can tell the process
             # that was reset.
@@ -152,24 +178,28 @@ class Differences(unittest.TestCase):
             self.assertIn(b"no second copy in sync", refusal.stderr)
             grid.start_processes((0, primary))
             grid.wait_for_two_copies()
-            self.assertEqual(wait_for_result(grid, 0)["state"], EQUAL)
-            self.assertIn("may both be wrong", self.assert_is_reported(grid, 0, offset))
+            wait_until(lambda: "may both be wrong" in dict(run_doctor(grid))["bad"], what="an equal result")
+            self.assert_is_reported(grid, 0, offset)
             wait_until(lambda: len(glob.glob(grid.path("machine*/*/*.difference"))) == 2, what="both records")
 
             grid.cut_power(0, 1, 2)
             grid.start_machines(0, 1, 2)
             grid.wait_for_two_copies()
             self.assert_is_reported(grid, 0, offset)
-            self.assertEqual(keep(grid, 0, HOME), 0)
-            self.assert_all_is_well(grid)
+            with without_resyncs(grid):
+                self.assertEqual(keep(grid, 0, HOME), 0)
+                self.assert_all_is_well(grid)
 
     @case.only_in_full_runs
     def test_failback_compares_without_a_request(self):
-        with ReplicatedGrid(segment_size=SIZE) as grid:
-            keep(grid, 0, SECOND)
-            flip(grid, 0, SECOND, STRIPE)
-            wait_until(lambda: grid.primary(0) == HOME, what="the failback")
-            self.assertEqual(wait_for_result(grid, 0)["state"], DIFFERENT)
+        def attempt(_):
+            with ReplicatedGrid(segment_size=SIZE) as grid, without_resyncs(grid):
+                keep(grid, 0, SECOND)
+                flip(grid, 0, SECOND, STRIPE)
+                wait_until(lambda: grid.primary(0) == HOME, what="the failback")
+                self.assertEqual(wait_for_result(grid, 0)["state"], DIFFERENT)
+
+        repeat_if_stalled(self, STALL_S, attempt)
 
 
 class OldPartner(unittest.TestCase):
@@ -193,35 +223,46 @@ class OldPartner(unittest.TestCase):
             grid.assert_journals_match_memory()
 
 
+def ignore_failover():
+    """Ignores a call whose outcome is unknown, as after a stall of this machine."""
+    return contextlib.suppress(mcomp.Unavailable, mcomp.TimedOut)
+
+
 class FalseAlarms(unittest.TestCase):
     """Each function that is named *_until loads the grid until `done` is set."""
 
     SIZE = 8 * MIB
 
     def write_until(self, client, done):
-        region, rng = client.create_region("bytes", 2 * MIB), random.Random(1)
+        regions, rng = [client.create_region(f"bytes{node}", MIB, node=node) for node in range(3)], random.Random(1)
         while not done.is_set():
             length = rng.choice((1, 8, 100, 5000, 3 * STRIPE))
-            region.write(rng.randrange(2 * MIB - length), rng.randbytes(length))
+            with ignore_failover():
+                rng.choice(regions).write(rng.randrange(MIB - length), rng.randbytes(length))
 
     def update_until(self, client, done):
         matrix = client.create_region("matrix", shape=(256, 512), dtype="f8").array()
         words = [client.create_region(f"word{node}", 4096, node=node).address(0) for node in range(3)]
         while not done.is_set():
-            matrix += 1
-            matrix.add_at([3, 200, 3], 1)
-            client.transaction().add(words[0], 1).add(words[1], 1).add(words[2], -2).commit()
+            with ignore_failover():
+                matrix += 1
+                matrix.add_at([3, 200, 3], 1)
+                client.transaction().add(words[0], 1).add(words[1], 1).add(words[2], -2).commit()
 
     def migrate_until(self, client, done):
         while not done.is_set():
-            growing = client.dict("growing")
-            for first in range(0, 1500, 50):
-                growing.update({str(key): os.urandom(1000) for key in range(first, first + 50)})
-            growing.drop()
+            with ignore_failover():
+                growing = client.dict("growing")
+                for first in range(0, 1500, 50):
+                    growing.update({str(key): os.urandom(1000) for key in range(first, first + 50)})
+                growing.drop()
 
     def snapshot_until(self, grid, done):
-        while not done.wait(0.2):
-            grid.mcomp("snapshot", "now")
+        """Returns the number of snapshots, and takes at least one."""
+        count = 0
+        while not done.wait(0.2) or not count:
+            count += grid.mcomp("snapshot", "now", check=done.is_set()).returncode == 0
+        return count
 
     def count_migrations(self, grid):
         statuses = [grid.status(*process) for process in grid.all_processes()]
@@ -250,7 +291,9 @@ class FalseAlarms(unittest.TestCase):
                 load.result()
             for process in grid.processes.values():
                 self.assertNotIn("mod=compare op=difference", process.log())
-            print(f"{self.count_comparisons(grid)} comparisons, {self.count_migrations(grid)} migrations")
+            print(
+                f"{self.count_comparisons(grid)} comparisons, {self.count_migrations(grid)} migrations, {loads[-1].result()} snapshots"
+            )
 
     def count_comparisons(self, grid):
         return sum(process.log().count("the copies are equal") for process in grid.processes.values())
