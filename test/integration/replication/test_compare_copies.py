@@ -10,6 +10,7 @@ import random
 import re
 import signal
 import struct
+import subprocess
 import threading
 import unittest
 import urllib.request
@@ -17,7 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from lib import case, releases
 from lib.durable import DurableGrid
-from lib.grid import Port
+from lib.grid import Port, program
+from lib.pairs import segment_data
 from lib.python_client import mcomp
 from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.stalls import Late, repeat_if_stalled
@@ -294,6 +296,19 @@ class FalseAlarms(unittest.TestCase):
             print(
                 f"{self.count_comparisons(grid)} comparisons, {self.count_migrations(grid)} migrations, {loads[-1].result()} snapshots"
             )
+
+    def test_checksums_are_ordered_among_pipelined_changes(self):
+        """Deep pipelines leave unsent records before a checksum, so it belongs in the middle of a message."""
+        with ReplicatedGrid(segment_size=MIB, server="io_threads = 2") as grid:
+            options = ["--op", "add", "--depth", "32", "--connections", "2", "--seconds", "3600"]
+            with subprocess.Popen([program("mcomp"), "-c", grid.config, "bench", *options, "--span", str(MIB)]) as load:
+                try:
+                    wait_until(lambda: segment_data(grid.memory(0, HOME)).strip(b"\0") or load.poll() is not None)
+                    for _ in range(case.scale(50, least=10)):
+                        self.assertFalse([text for _, text in run_doctor(grid, "--compare") if " differ" in text])
+                    self.assertIsNone(load.poll())
+                finally:
+                    load.kill()
 
     def count_comparisons(self, grid):
         return sum(process.log().count("the copies are equal") for process in grid.processes.values())
