@@ -292,6 +292,10 @@ static enum cli_exit poll_and_show(const struct cli *cli, struct process_survey 
         if (get_process(survey, i)->disk_problem[0])
             cli_message(cli, "warning: node %" PRIu32 " has a bad disk (%s). See 'mcomp doctor'", i / 2,
                         get_process(survey, i)->disk_problem);
+    /* Scripts restart the next machine if --wait succeeds, and its resync could overwrite the right copy. */
+    for (uint32_t node = 0; wait_ns && is_done && node < nodes; node++)
+        if (process_survey_get_difference(survey, node))
+            return cli_quit(cli, CLI_FAILED, "choose a copy of node %" PRIu32 " with --keep first", node);
     return is_done ? code : cli_quit(cli, CLI_FAILED, "%s", err.text);
 }
 

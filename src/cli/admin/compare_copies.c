@@ -91,7 +91,7 @@ static void report_difference(struct findings *findings, const struct process_su
     const struct process_state *serving = process_survey_get_serving(survey, node);
     const char *side = serving->copy.second ? "second" : "home";
     char size[UNITS_TEXT_BYTES], when[CLOCK_TEXT_BYTES], where[ERR_TEXT_BYTES];
-    snprintf(where, sizeof where, "in stripes of %s in all, the first at address %" PRIu64 " (found at %s)",
+    snprintf(where, sizeof where, "somewhere in %s of data, starting at address 0x%" PRIx64 " (found at %s)",
              units_format_bytes(difference->differing_bytes, size), difference->first_address,
              clock_format_utc(difference->found_ns, when));
     if (serving->comparison.state == COMPARISON_EQUAL)
@@ -148,13 +148,22 @@ void compare_copies_check(struct findings *findings, const struct process_survey
 
 /* ---- choosing a copy ---- */
 
-/** Runs the repair, unless it would take a change of roles that the council cannot confirm. */
+/** Runs the repair, unless it would overwrite a difference that nobody has seen, or take a change of roles that the
+ *  council cannot confirm. */
 static void keep_copy(struct comparison_call *call, bool second, struct process_state *serving)
 {
     call->status = process_query(call->grid, call->node, serving, call->timeout_ms);
     call->error = serving->error;
     if (call->status != MCOMP_OK)
         return;
+    const struct copy_comparison *last = &serving->comparison;
+    if (last->differing_bytes == 0 && (last->state == COMPARISON_EQUAL || last->state == COMPARISON_PENDING)) {
+        call->status = error_set(&call->error, MCOMP_FAILED_PRECONDITION, 0, call->node,
+                                 "the copies of node %" PRIu32 " are not known to differ, so nothing was changed: "
+                                 "'mcomp doctor --compare' names the nodes that need a choice",
+                                 call->node);
+        return;
+    }
     if (serving->council_problem[0] && (serving->copy.second != 0) != second) {
         call->status = error_set(
             &call->error, MCOMP_FAILED_PRECONDITION, 0, call->node,

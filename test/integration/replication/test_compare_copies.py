@@ -119,11 +119,13 @@ class Differences(unittest.TestCase):
     def assert_is_reported(self, grid, node, offset):
         problems = [text for state, text in run_doctor(grid) if state == "bad"]
         self.assertEqual(len(problems), 1, problems)
-        self.assertIn(f"at address {node * SIZE + offset // STRIPE * STRIPE} ", problems[0])
+        self.assertIn(f"at address {node * SIZE + offset // STRIPE * STRIPE:#x} ", problems[0])
         self.assertTrue(grid.has_alert(node))
         verdict = f"is degraded: the copies of node {node} were found to differ".encode()
         wait_until(lambda: verdict in grid.mcomp("status").stdout, what="the status to name the difference first")
-        self.assertIn(b"found to differ", grid.mcomp("copies", "--wait", "10min").stderr)
+        waited = grid.mcomp("copies", "--wait", "10min", check=False)
+        self.assertEqual(waited.returncode, 1)
+        self.assertIn(b"found to differ", waited.stderr)
         return problems[0]
 
     def assert_all_is_well(self, grid):
@@ -138,6 +140,8 @@ class Differences(unittest.TestCase):
             backup = 1 - grid.primary(1)
             wait_for_result(grid, 1)
             original, flipped = peek(grid, 1, backup, offset), flip(grid, 1, backup, offset)
+            refusal = grid.mcomp("copies", "--node", 1, "--keep", SIDES[1 - backup], check=False)
+            self.assertIn(b"not known to differ", refusal.stderr)
             self.assertIn("bad", dict(run_doctor(grid, "--compare")))
             text = self.assert_is_reported(grid, 1, offset)
             for side in SIDES:
@@ -195,11 +199,18 @@ class Differences(unittest.TestCase):
     @case.only_in_full_runs
     def test_failback_compares_without_a_request(self):
         def attempt(_):
-            with ReplicatedGrid(segment_size=SIZE) as grid, without_resyncs(grid):
-                keep(grid, 0, SECOND)
-                flip(grid, 0, SECOND, STRIPE)
-                wait_until(lambda: grid.primary(0) == HOME, what="the failback")
-                self.assertEqual(wait_for_result(grid, 0)["state"], DIFFERENT)
+            with ReplicatedGrid(segment_size=SIZE) as grid:
+                grid.wait_for_two_copies()
+                grid.kill_process(0, HOME, signal.SIGTERM)
+                grid.processes[0, HOME].wait()
+                grid.start_processes((0, HOME))
+                with without_resyncs(grid):
+                    self.assertEqual(wait_for_result(grid, 0)["state"], EQUAL)
+                    flip(grid, 0, SECOND, STRIPE)
+                    if grid.primary(0) == HOME:
+                        raise Late("the node failed back before the byte was flipped")
+                    wait_until(lambda: grid.primary(0) == HOME, what="the failback")
+                    self.assertEqual(wait_for_result(grid, 0)["state"], DIFFERENT)
 
         repeat_if_stalled(self, STALL_S, attempt)
 
