@@ -126,7 +126,9 @@ static enum cli_exit print_table(const struct cli *cli, const struct listed *fil
             is_repeated = strcmp(files[i].problem, files[older].problem) == 0;
         if (files[i].problem[0] && !is_repeated)
             printf("%s: %s\n", OUTPUT_ESCAPED(files[i].name), OUTPUT_ESCAPED(files[i].problem));
-        for (size_t j = 0; j < files[i].labels; j++)
+        /* Copies with a damaged header have rows of their own. */
+        bool is_listed = i > 0 && files[i - 1].labels > 0 && strcmp(files[i - 1].name, files[i].name) == 0;
+        for (size_t j = 0; !is_listed && j < files[i].labels; j++)
             printf("label %s is %s\n", OUTPUT_ESCAPED(files[i].label[j]), OUTPUT_ESCAPED(files[i].name));
         has_differentials |= files[i].base[0] != 0;
         has_abandoned |= files[i].is_abandoned;

@@ -319,7 +319,7 @@ const char *comparison_copy_refusal(char text[ERR_TEXT_BYTES])
         snprintf(
             text, ERR_TEXT_BYTES,
             "the journal of node %" PRIu32
-            " is a copy of a file that was not closed cleanly or has changed since, and may lack changes. " REMEDY_TEXT,
+            " is a copy of a file that was not closed cleanly, or is an older copy, and may lack changes. " REMEDY_TEXT,
             self.node);
     return text;
 }

@@ -191,7 +191,7 @@ static enum mcomp_status refuse(struct err *err, enum mcomp_status code, const s
     va_end(args);
     if (options->captures)
         return err_set(err, code, "segment %s %s: restart this snapshot process with the mcomp.cfg and the version of the node's server", object_name, what);
-    return err_set(err, code, "segment %s %s; %s" REMEDY_FORMAT, object_name, what, LAYOUT_RESET_CONDITION(options->copies && code == MCOMP_DATA_LOSS),
+    return err_set(err, code, "segment %s %s; %s" REMEDY_FORMAT, object_name, what, LAYOUT_RESET_CONDITION(options->copies),
                    options->node, LAYOUT_RESET_SECOND(options->second));
 }
 
