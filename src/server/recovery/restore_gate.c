@@ -24,7 +24,7 @@
 
 /** Advice for resolving an interrupted restore. */
 #define RESTORE_ADVICE \
-    "run \"mcomp snapshot restore FILE\" again, or start this node with \"mcompd --restore=FILE\", or with one copy delete its bytes (\"mcompd --reset\")"
+    "run \"mcomp snapshot restore FILE\" again, or start \"mcompd --restore=FILE\", or with one copy delete its bytes (\"mcompd --reset\")"
 
 struct restore_gate {
     struct segment *segment;    /* borrowed */
@@ -485,7 +485,7 @@ const char *restore_gate_format_reason(struct restore_gate *gate, char text[REST
         snprintf(
             text, RESTORE_REASON_BYTES,
             "a restore was interrupted when this node had all of its bytes: run \"mcomp snapshot restore\" with the same "
-            "file again, which finishes it, or start this node with \"mcompd --restore=FILE\", or with one copy delete its bytes (\"mcompd --reset\")");
+            "file again, which finishes it, or start \"mcompd --restore=FILE\", or with one copy delete its bytes (\"mcompd --reset\")");
     else if (state == SEGMENT_RESTORE_PART)
         snprintf(text, RESTORE_REASON_BYTES,
                  "the restore of a snapshot was not completed, so the node refuses requests: " RESTORE_ADVICE);
