@@ -189,6 +189,9 @@ class Examples(unittest.TestCase):
         ended = INTERRUPTED if re.search(ENDLESS, line) else (0, 128 + signal.SIGPIPE) if "| less" in line else (0,)
         if re.search(MAY_FIND_NOTHING, line):
             ended = (0, 1)
+        if "copies --node" in line:  # this grid has one copy; test_compare_copies.py covers the repair
+            self.assertIn("no second copy in sync", terminal.seen)
+            ended = (1,)
         self.assertIn(code, ended, f"{line}\n{terminal.seen}")
 
     def create_regions(self, where: str) -> None:
