@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "copies.pb-c.h"
+#include "core/council/incarnation.h"
 #include "net/link/stream.h"
 #include "net/wire/wire.h"
 
@@ -78,6 +79,11 @@ static struct outgoing *build_reply(const struct council_service *service, uint6
         result.leader = service->leader + 1;
         result.waits = waits;
     }
+    /* The table may have arrived after this connection was admitted. If the replacement leads, its predecessor has no
+     * other way to find out, because a process never polls its own address. */
+    if (service->voter)
+        result.superseded = incarnation_is_superseded(
+            request->start_id, council_voter_row(service->voter, request->node).start_id[request->side]);
     const struct reported_journal *journal = &service->journal[request->node][request->side];
     result.rolled_back = journal->was_rolled_back && journal->start_id == request->start_id;
     response.id = id;
