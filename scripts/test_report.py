@@ -153,7 +153,10 @@ def main() -> int:
     times = sorted((time for step in steps for time in step.times), reverse=True)[:COSTLIEST]
     print_list("most CPU time", [f"{cpu:4.0f} s CPU {wall:5.0f} s wall  {name}" for cpu, wall, name in times])
     print_list("skipped", [f"{step.name}: {line}" for step in steps for line in step.skipped])
-    print_list("repeated after a stall or a late snapshot round", [f"{step.name}: {line}" for step in steps for line in step.repeats])
+    print_list(
+        "repeated after a stall or a late snapshot round",
+        [f"{step.name}: {line}" for step in steps for line in step.repeats],
+    )
     print_list("FAILED", describe_failures(steps))
     print(f"\n{'step':12}", *(f"{title:>8}" for title in ("passed", "failed", "skipped", "repeats", "wall s", "CPU s")))
     for step in steps:

@@ -11,8 +11,8 @@
 #include "tape.h"
 
 #define EPOCH_OF_FIRST_RESYNC UINT64_C(0x1d2c3b4a59687766)
-#define STAMP_S 1700000000 /* Both copies stamp their pages alike, so that a resync can find a changed stripe equal. \
-                            */
+/* Both copies stamp their pages alike, so that a resync can find a changed stripe equal. */
+#define STAMP_S 1700000000
 
 /** What the partner has done since the primary was killed. */
 enum partner_state { PARTNER_IDLE, PARTNER_REPEATED, PARTNER_NEWER, PARTNER_STATES };
