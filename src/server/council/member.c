@@ -82,7 +82,7 @@ struct council_member {
     enum council_obstacle obstacle;    /* From the leader's last reply. */
     bool stop_announced;               /* See council_member_announce_stop(). */
     bool is_loading;                   /* The process must not propose START yet (council_member_options.loading). */
-    bool has_incarnation; /* `start_id` has the incarnation number, or that cannot be stored. START waits for this. */
+    bool has_incarnation; /* Set once the incarnation number is stored, or storing it has failed. Gates START. */
     bool has_started;     /* The council has applied this process's START proposal. */
     enum council_kind proposal;
     uint64_t proposal_entry;          /* Log entry of the table row that the proposal is based on. */

@@ -299,7 +299,7 @@ uint64_t repair_run(struct repair *repair, const struct label_table *labels)
         if (!survey && !(survey = open_survey(repair)))
             break;
         take_census(snapd, survey, name, &census);
-        /* A damaged copy needs another source than itself. */
+        /* A damaged copy cannot be its own source. */
         if (state == COPY_DAMAGED ? census.intact == 0 && census.sources < 2
                                   : !should_add_copy(repair, &census, &is_deferred))
             continue;
