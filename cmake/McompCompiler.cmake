@@ -12,16 +12,12 @@ target_include_directories(mcomp_flags INTERFACE ${PROJECT_SOURCE_DIR}/include $
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 # musl takes the stack size of threads from the program's header, and defaults to 128 KiB. This is glibc's usual size.
 add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:LINKER:-z,stack-size=8388608>)
-# gcc zeroes structures of more than 80 bytes with "rep stos", which takes the processor long to begin: that was 6 % of the client's time for a read.
-include(CheckCCompilerFlag)
-set(short_memset -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign)
-check_c_compiler_flag(${short_memset} MCOMP_HAS_MEMSET_STRATEGY)
-if(MCOMP_HAS_MEMSET_STRATEGY)
-  add_compile_options(${short_memset})
-endif()
-# From version 15, gcc takes {0} to clear only the first member of a union. protoc-c initializes each oneof that way.
-check_c_compiler_flag(-fzero-init-padding-bits=unions MCOMP_HAS_ZERO_INIT)
-if(MCOMP_HAS_ZERO_INIT)
+if(CMAKE_C_COMPILER_ID STREQUAL GNU)
+  # GCC zeroes structures of more than 80 bytes with "rep stos", which is slow to start: that was 6 % of the client's time for a read.
+  if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+    add_compile_options(-mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign)
+  endif()
+  # By default, {0} clears only the first member of a union. protoc-c initializes each oneof that way.
   add_compile_options(-fzero-init-padding-bits=unions)
 endif()
 if(MCOMP_SANITIZE)
@@ -33,9 +29,7 @@ endif()
 if(MCOMP_SANITIZE STREQUAL thread)
   target_sources(mcomp_flags INTERFACE $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:${PROJECT_SOURCE_DIR}/test/lib/tsan_epoll.c>)
 endif()
-if(MCOMP_SANITIZE STREQUAL thread AND CMAKE_C_COMPILER_ID STREQUAL Clang)
-  add_compile_definitions(__SANITIZE_THREAD__=1) # as gcc does
-elseif(MCOMP_SANITIZE STREQUAL thread)
+if(MCOMP_SANITIZE STREQUAL thread AND CMAKE_C_COMPILER_ID STREQUAL GNU)
   add_compile_options(-Wno-tsan) # the fences of copy.h order only atomic accesses
 endif()
 # UBSan's checks of each pointer access dominate the size and start-up time of a program, and mostly repeat those of AddressSanitizer. mcomp_part() enables
@@ -47,7 +41,7 @@ endif()
 
 if(MCOMP_FUZZ)
   if(NOT CMAKE_C_COMPILER_ID STREQUAL "Clang")
-    message(FATAL_ERROR "MCOMP_FUZZ needs clang, which brings libFuzzer. On Debian: apt-get install clang; then cmake --preset fuzz")
+    message(FATAL_ERROR "MCOMP_FUZZ needs clang, which brings libFuzzer. On Debian: scripts/install-deps fuzz; then cmake --preset fuzz")
   endif()
   # The parts under test are instrumented too, or the fuzzer would not see which inputs are new to them.
   set(fuzz_flags -fsanitize=fuzzer-no-link,address,undefined -fno-omit-frame-pointer -fno-sanitize-recover=all)
