@@ -39,7 +39,7 @@ target_link_libraries(etcd_puts PRIVATE mcomp_base mcomp_flags)
 add_executable(local_bench local_bench.c)
 target_include_directories(local_bench PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_link_libraries(local_bench PRIVATE mcomp_shared mcomp_flags)
-# Delays the packets of a network; used by test/bench/goals/run.
+# Delays the packets of a network; used by test/bench/goals/run and journal_costs.
 add_executable(delay_line goals/delay_line.c)
 target_link_libraries(delay_line PRIVATE mcomp_base mcomp_flags)
 add_subdirectory(replay)
