@@ -27,6 +27,8 @@ mcomp_unit_test(server_primary replication/test_primary.c replication/backup_pee
 mcomp_unit_test(server_group_commit conn/test_group_commit.c LINK segment_fixture mcomp_server)
 mcomp_unit_test(server_disk_watch replication/test_disk_watch.c LINK mcomp_server)
 target_link_options(test_server_primary PRIVATE -Wl,--wrap=record_sender_last_progress_ns,--wrap=clock_gettime)
+mcomp_unit_test(server_record_sender replication/test_record_sender.c replication/backup_peer.c LINK segment_fixture mcomp_server)
+target_link_options(test_server_record_sender PRIVATE -Wl,--wrap=clock_gettime)
 mcomp_unit_test(server_failover replication/test_failover.c LINK mcomp_server)
 target_link_options(test_server_failover PRIVATE -Wl,--wrap=clock_gettime)
 mcomp_unit_test(server_partner_address replication/test_partner_address.c LINK mcomp_server)
