@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/float16.h"
 #include "base/text.h"
 #include "cli/array/datetime.h"
 #include "core/regions/format.h"
@@ -100,15 +101,6 @@ static inline double from_float32(uint64_t bits)
     return value;
 }
 
-static inline double from_float16(uint64_t bits)
-{
-    const uint64_t exponent = bits >> 10 & 31, fraction = bits & 1023;
-    const double magnitude = exponent == 0
-                                 ? (double)fraction * 0x1p-24
-                                 : from_float32((exponent == 31 ? 255 : exponent + 112) << 23 | fraction << 13);
-    return bits >> 15 ? -magnitude : magnitude;
-}
-
 static long double load_extended(const struct element_type *type, const uint8_t *from)
 {
     uint8_t bytes[EXTENDED_BYTES];
@@ -129,9 +121,9 @@ static inline double load_number(const struct element_type *type, const uint8_t 
     case NUMBER_FLOAT32:
         return from_float32(bits);
     case NUMBER_BFLOAT16:
-        return from_float32(bits << 16);
+        return from_bf16((half_vector){(uint16_t)bits})[0];
     case NUMBER_FLOAT16:
-        return from_float16(bits);
+        return from_f16((half_vector){(uint16_t)bits})[0];
     case NUMBER_FLOAT64:
         memcpy(&value, &bits, sizeof value);
         return value;

@@ -3,15 +3,11 @@
 
 #include <float.h>
 
+#include "base/float16.h"
 #include "base/text.h"
 #include "core/structures/siphash.h"
 
 #define GOLDEN_RATIO_64 UINT64_C(0x9e3779b97f4a7c15)
-#define SIGN_32 UINT32_C(0x80000000)
-#define EXPONENT_32 UINT32_C(0x7f800000)
-#define FLOAT16_LIMIT_BITS UINT32_C(0x477ff000)  /* 65520, which would round to infinity. */
-#define FLOAT16_NORMAL_BITS UINT32_C(0x38800000) /* 2^-14, the least normal float16. */
-#define BFLOAT16_LIMIT_BITS UINT32_C(0x7f7f8000)
 #define VECTOR_LANES 4u
 
 /* ---- the format ---- */
@@ -127,34 +123,14 @@ enum mcomp_status table_count_ids(const struct table_format *format, const uint8
 
 /* ---- numbers ---- */
 
-static inline uint32_t bits_of(float value)
-{
-    uint32_t bits;
-    memcpy(&bits, &value, sizeof bits);
-    return bits;
-}
-
-static inline float float_of(uint32_t bits)
-{
-    float value;
-    memcpy(&value, &bits, sizeof value);
-    return value;
-}
-
-typedef uint16_t halves __attribute__((vector_size(VECTOR_LANES * sizeof(uint16_t))));
-typedef uint32_t words __attribute__((vector_size(VECTOR_LANES * sizeof(uint32_t))));
-typedef float singles __attribute__((vector_size(VECTOR_LANES * sizeof(float))));
-
 /** Converts up to VECTOR_LANES 16-bit floats. Stored ones are finite. */
 static ALWAYS_INLINE void decode_lanes(enum table_weight_type type, const uint8_t *stored, size_t count,
                                        table_float *floats)
 {
-    halves narrow = {0};
+    half_vector narrow = {};
     memcpy(&narrow, stored, count * sizeof(uint16_t));
-    words bits = __builtin_convertvector(narrow, words) << 16;
-    if (type == TABLE_FLOAT16)
-        bits = (words)((singles)((bits & ~SIGN_32) >> 3) * 0x1p112f) | (bits & SIGN_32);
-    memcpy(floats, &bits, count * sizeof(float));
+    const f32_vector wide = type == TABLE_FLOAT16 ? from_finite_f16(narrow) : from_bf16(narrow);
+    memcpy(floats, &wide, count * sizeof(float));
 }
 
 void table_decode(enum table_weight_type type, const uint8_t *stored, size_t count, table_float *floats)
@@ -170,44 +146,51 @@ void table_decode(enum table_weight_type type, const uint8_t *stored, size_t cou
         decode_lanes(type, stored + at * sizeof(uint16_t), count - at, floats + at);
 }
 
-/** Rounds the bits of a positive float to the nearest float16, and ties to even. */
-static uint32_t round_to_float16(uint32_t bits)
+/** Rounds up to VECTOR_LANES floats to 16 bits. Returns false if a result is not finite. */
+static ALWAYS_INLINE bool encode_lanes(enum table_weight_type type, const table_float *floats, size_t count,
+                                       uint8_t *stored)
 {
-    if (bits < FLOAT16_NORMAL_BITS) /* The last bit of this sum is worth 2^-24, like that of a subnormal. */
-        return bits_of(float_of(bits) + 0.5f) - bits_of(0.5f);
-    return (bits - (UINT32_C(112) << 23) + 0xfff + (bits >> 13 & 1)) >> 13;
+    f32_vector wide = {};
+    memcpy(&wide, floats, count * sizeof(float));
+    const half_vector narrow = type == TABLE_FLOAT16 ? to_f16(wide) : to_bf16(wide);
+    const uint16_t infinity = type == TABLE_FLOAT16 ? FLOAT16_INFINITY : BFLOAT16_INFINITY;
+    memcpy(stored, &narrow, count * sizeof(uint16_t));
+    return (uint64_t)((narrow & infinity) == infinity) == 0;
 }
 
 bool table_encode(enum table_weight_type type, const table_float *floats, size_t count, uint8_t *stored)
 {
+    size_t at = 0;
     if (type == TABLE_FLOAT32) {
         memcpy(stored, floats, count * sizeof(float));
         return table_is_finite(floats, count);
     }
-    for (size_t i = 0; i < count; i++) {
-        uint32_t sign = bits_of(floats[i]) & SIGN_32, bits = bits_of(floats[i]) & ~SIGN_32;
-        if (bits >= (type == TABLE_FLOAT16 ? FLOAT16_LIMIT_BITS : BFLOAT16_LIMIT_BITS))
+    for (; at + VECTOR_LANES <= count; at += VECTOR_LANES)
+        if (!encode_lanes(type, floats + at, VECTOR_LANES, stored + at * sizeof(uint16_t)))
             return false;
-        bits = type == TABLE_FLOAT16 ? round_to_float16(bits) : (bits + 0x7fff + (bits >> 16 & 1)) >> 16;
-        const uint16_t half = (uint16_t)(sign >> 16 | bits);
-        memcpy(stored + i * sizeof half, &half, sizeof half);
-    }
-    return true;
+    return at == count || encode_lanes(type, floats + at, count - at, stored + at * sizeof(uint16_t));
+}
+
+static inline uint32_t bits_of(float value)
+{
+    uint32_t bits;
+    memcpy(&bits, &value, sizeof bits);
+    return bits;
 }
 
 /* Adding 1 to an exponent of all ones carries into the sign. */
 bool table_is_finite(const table_float *floats, size_t count)
 {
-    words carries = {0}, bits;
+    u32_vector carries = {}, bits;
     size_t at = 0;
     for (; at + VECTOR_LANES <= count; at += VECTOR_LANES) {
         memcpy(&bits, floats + at, sizeof bits);
-        carries |= (bits & EXPONENT_32) + (UINT32_C(1) << 23);
+        carries |= (bits & FLOAT_INFINITY) + (UINT32_C(1) << 23);
     }
     uint32_t carry = carries[0] | carries[1] | carries[2] | carries[3];
     for (; at < count; at++)
-        carry |= (bits_of(floats[at]) & EXPONENT_32) + (UINT32_C(1) << 23);
-    return !(carry & SIGN_32);
+        carry |= (bits_of(floats[at]) & FLOAT_INFINITY) + (UINT32_C(1) << 23);
+    return !(carry & FLOAT_SIGN);
 }
 
 /** The output function of SplitMix64 (Steele, Lea and Flood, 2014). */

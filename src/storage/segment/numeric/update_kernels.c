@@ -5,7 +5,8 @@
 #include <stddef.h>
 
 #include "base/err.h"
-#include "storage/segment/numeric/halves.h"
+#include "base/float16.h"
+#include "storage/segment/numeric/vectors.h"
 
 #define ADD(x, y) ((x) + (y))
 #define SUBTRACT(x, y) ((x) - (y))

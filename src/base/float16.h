@@ -1,14 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Converts between float and the 16-bit floating-point types. Private to this directory. */
-#ifndef STORAGE_SEGMENT_NUMERIC_HALVES_H
-#define STORAGE_SEGMENT_NUMERIC_HALVES_H
+/** Converts between float and the 16-bit floating-point types, float16 (IEEE 754) and bfloat16, four numbers at a time.
+ *  Narrowing rounds to nearest, ties to even, and overflows to infinity. */
+#ifndef BASE_FLOAT16_H
+#define BASE_FLOAT16_H
 
-#include "storage/segment/numeric/vectors.h"
+#include "base/vector.h"
 
 typedef VECTOR(uint16_t, 4) half_vector;
 
 #define FLOAT_SIGN 0x80000000u
+/* The bits of infinity are also the mask of the exponent. */
 #define FLOAT_INFINITY 0x7f800000
+#define FLOAT16_INFINITY 0x7c00
+#define BFLOAT16_INFINITY 0x7f80
 
 static inline f32_vector from_bf16(half_vector half)
 {
@@ -23,15 +27,24 @@ static inline half_vector to_bf16(f32_vector value)
     return __builtin_convertvector(SELECT(is_nan, bits, rounded) >> 16, half_vector);
 }
 
-/* This function and the next follow Fabian Giesen's conversions without branches, which are in the public domain. */
+/* The conversions of float16 follow those of Fabian Giesen, which have no branches and are in the public domain. */
+
 static inline f32_vector from_f16(half_vector half)
 {
     u32_vector bits = __builtin_convertvector(half, u32_vector), shifted = (bits & 0x7fff) << 13;
     u32_vector normal = shifted + ((127 - 15) << 23);
     u32_vector subnormal = (u32_vector)((f32_vector)((shifted & 0x7fffff) + (113 << 23)) - 0x1p-14f);
-    i32_vector is_subnormal = (bits & 0x7c00) == 0, is_not_finite = (bits & 0x7c00) == 0x7c00;
+    i32_vector is_subnormal = (bits & FLOAT16_INFINITY) == 0;
+    i32_vector is_not_finite = (bits & FLOAT16_INFINITY) == FLOAT16_INFINITY;
     u32_vector magnitude = SELECT(is_subnormal, subnormal, normal) | ((u32_vector)is_not_finite & FLOAT_INFINITY);
     return (f32_vector)(magnitude | (bits & 0x8000) << 16);
+}
+
+/** Like from_f16(), in fewer instructions, for numbers that are known to be finite. */
+static inline f32_vector from_finite_f16(half_vector half)
+{
+    u32_vector bits = __builtin_convertvector(half, u32_vector) << 16;
+    return (f32_vector)((u32_vector)((f32_vector)((bits & ~FLOAT_SIGN) >> 3) * 0x1p112f) | (bits & FLOAT_SIGN));
 }
 
 static inline half_vector to_f16(f32_vector value)
