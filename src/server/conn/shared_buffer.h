@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** The buffer that a client on a Unix socket may share with the server, to save the kernel's two copies of a long
- *  write. The client can change it at any time, so it holds only the data of writes, which is copied once and never
- *  interpreted. */
+ *  write. It holds only the data of a Write, or of an Execute with a single item.
+ *
+ *  The client can change the data at any time, so what the server reads there may differ from what it stores. Rights
+ *  must never depend on it. Two checks do parse it, and both only guard against mistakes: the structure guard, which
+ *  clients can turn off, and check_drop(), to which a plain Write is not subject. directory_change_check() does grant
+ *  rights by what is written, and is safe because it demands two items. */
 #ifndef SERVER_CONN_SHARED_BUFFER_H
 #define SERVER_CONN_SHARED_BUFFER_H
 

@@ -195,15 +195,18 @@ static bool has_current_header(struct change *change)
     return memcmp(change->compare->data, header, sizeof header) == 0;
 }
 
-enum segment_outcome directory_change_check(const struct executor *executor, const struct wire_txn *txn,
+enum segment_outcome directory_change_check(const struct executor *executor, const struct wire_request *request,
                                             struct directory_view *view, struct err *err)
 {
+    const struct wire_txn *txn = request->txn;
     struct change change = {.executor = executor, .rights = view->rights, .view = view, .err = err};
     if (change.rights->writes_all)
         return SEGMENT_DONE;
     find_header_items(&change, txn);
     if (!change.compare || !change.write)
         return directory_change_deny(view, err);
+    /* The client could change a shared write's data after this check. Such a write has only one item. */
+    MC_ASSERT(!request->is_shared_write);
     if (has_current_header(&change)) {
         if (check_items(&change, txn))
             return SEGMENT_DONE;

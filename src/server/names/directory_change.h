@@ -7,8 +7,9 @@
 
 /** Checks an Execute or Prepare that changes bytes of the directory. May set view->is_outdated. Returns like
  *  directory_guard_check(). */
-MUST_CHECK enum segment_outcome directory_change_check(const struct executor *executor, const struct wire_txn *txn,
-                                                       struct directory_view *view, struct err *err);
+MUST_CHECK enum segment_outcome directory_change_check(const struct executor *executor,
+                                                       const struct wire_request *request, struct directory_view *view,
+                                                       struct err *err);
 
 /** Reports that the user may not change the directory in this way. Returns SEGMENT_UNDONE. */
 enum segment_outcome directory_change_deny(const struct directory_view *view, struct err *err);

@@ -145,7 +145,7 @@ static enum segment_outcome check_transaction(const struct executor *executor, c
     if (!has_changes)
         return SEGMENT_DONE;
     if (request->op == WIRE_OP_EXECUTE || request->op == WIRE_OP_PREPARE)
-        return directory_change_check(executor, txn, view, err);
+        return directory_change_check(executor, request, view, err);
     return view->rights->writes_all ? SEGMENT_DONE : directory_change_deny(view, err);
 }
 
