@@ -13,7 +13,8 @@
 struct job_header {
     uint64_t due_us;
     uint32_t attempts;
-    uint8_t phase, type; /* `type` is the type of the payload that follows. */
+    enum job_phase phase;
+    uint8_t type; /* The type of the payload that follows. */
     uint16_t flags;
 };
 _Static_assert(sizeof(struct job_header) == DICT_STORED_BYTES_MAX - DICT_VALUE_BYTES_MAX, "format");

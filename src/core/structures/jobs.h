@@ -30,7 +30,7 @@ struct jobs_header {
 };
 
 /** States of a job. The values match the protocol's JobPhase. */
-enum job_phase { JOB_WAITING = 1, JOB_TAKEN, JOB_FAILED };
+enum job_phase : uint8_t { JOB_WAITING = 1, JOB_TAKEN, JOB_FAILED };
 
 /** Bits of job.flags. The last two are valid only in a failed job whose due_us is not 0, because older servers do not
  *  update them. */
@@ -41,7 +41,7 @@ enum job_phase { JOB_WAITING = 1, JOB_TAKEN, JOB_FAILED };
 struct job {
     uint64_t number, token;
     uint32_t attempts;
-    uint8_t phase; /* An enum job_phase. */
+    enum job_phase phase;
     uint16_t flags;
     /* When the job can be taken. For a failed job: when it failed, or 0 if an older server marked it as failed. */
     uint64_t due_us;

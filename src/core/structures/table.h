@@ -27,20 +27,24 @@
 typedef float table_float __attribute__((aligned(1), may_alias));
 
 /* The values of these enums match the protocol's. */
-enum table_id_type { TABLE_INT64 = 1, TABLE_UINT64, TABLE_TEXT };
-enum table_weight_type { TABLE_FLOAT32 = 1, TABLE_FLOAT16, TABLE_BFLOAT16 };
-enum table_optimizer { TABLE_NO_OPTIMIZER, TABLE_SGD, TABLE_ADAGRAD, TABLE_ROWWISE_ADAGRAD, TABLE_ADAM };
+enum table_id_type : uint8_t { TABLE_INT64 = 1, TABLE_UINT64, TABLE_TEXT };
+enum table_weight_type : uint8_t { TABLE_FLOAT32 = 1, TABLE_FLOAT16, TABLE_BFLOAT16 };
+enum table_optimizer : uint8_t { TABLE_NO_OPTIMIZER, TABLE_SGD, TABLE_ADAGRAD, TABLE_ROWWISE_ADAGRAD, TABLE_ADAM };
 enum table_operation { TABLE_OPTIMIZE = 1, TABLE_ADD, TABLE_ASSIGN, TABLE_LOAD, TABLE_REMOVE };
 
 /** The description of a table, as it is stored. The fields are those of the protocol's TableFormat. */
 struct table_format {
     uint32_t width;
-    uint8_t id_type, weight_type, optimizer, unused;
+    enum table_id_type id_type;
+    enum table_weight_type weight_type;
+    enum table_optimizer optimizer;
+    uint8_t unused;
     uint64_t seed;
     double scale, learning_rate, epsilon, beta1, beta2;
     uint64_t reserved;
 };
-_Static_assert(TABLE_FORMAT_AT + sizeof(struct table_format) == TABLE_FORMAT_END, "format");
+static_assert(offsetof(struct table_format, seed) == 8);
+static_assert(TABLE_FORMAT_AT + sizeof(struct table_format) == TABLE_FORMAT_END);
 
 /** Converts and validates a message. Errors: INVALID_ARGUMENT. */
 MUST_CHECK enum mcomp_status table_format_from_message(const Mcomp__V1__TableFormat *message,

@@ -409,8 +409,7 @@ static void signal_cb(struct ev_loop *loop UNUSED, ev_io *watcher, int events UN
         handle_stop(watcher->data, info.ssi_signo);
 }
 
-/* The signals stay blocked and are read from a descriptor. A handler would be less reliable: ThreadSanitizer defers handlers, and GCC 12's drops a
- * signal that arrives during a thread's first blocking call. */
+/* The signals stay blocked and are read from a descriptor. A handler would be less reliable: ThreadSanitizer defers handlers. */
 void daemon_signals_start(struct daemon_signals *signals, struct ev_loop *loop)
 {
     sigset_t handled;

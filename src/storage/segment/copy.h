@@ -21,16 +21,7 @@
 
 #include "base/err.h"
 
-#if defined(__SANITIZE_THREAD__)
-#define COPY_ATOMICALLY 1
-#elif defined(__has_feature)
-#if __has_feature(thread_sanitizer)
-#define COPY_ATOMICALLY 1
-#endif
-#endif
-#ifndef COPY_ATOMICALLY
-#define COPY_ATOMICALLY 0
-#endif
+#define COPY_ATOMICALLY __has_feature(thread_sanitizer)
 
 /** Between the store that makes a sequence odd (or a redo record valid) and the first store into the segment's bytes. */
 static inline void copy_fence_before_stores(void)

@@ -11,7 +11,7 @@
 
 struct segment;
 
-enum segment_note_kind {
+enum segment_note_kind : uint32_t {
     /* a checkpoint starts at `stripe`, which is nonzero if it resumes an interrupted one */
     SEGMENT_NOTE_CHECKPOINT_START = 1,
     SEGMENT_NOTE_CHECKPOINT_PROGRESS = 2, /* the checkpoint's records for all stripes below `stripe` precede the note */
@@ -20,7 +20,7 @@ enum segment_note_kind {
 };
 
 struct segment_note {
-    uint32_t kind; /* enum segment_note_kind; readers skip unknown kinds */
+    enum segment_note_kind kind; /* readers skip unknown kinds */
     uint32_t stripe;
 };
 
