@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/bytes.h"
 
+#include "base/minmax.h"
+
 #define PART_BYTES (BYTES_CHUNKED_MIN / 2)
 
 void bytes_copy_chunked(void *to, const void *from, size_t bytes)
@@ -8,7 +10,7 @@ void bytes_copy_chunked(void *to, const void *from, size_t bytes)
     uint8_t *at = to;
     const uint8_t *next = from;
     while (bytes > 0) {
-        size_t part = bytes < PART_BYTES ? bytes : PART_BYTES;
+        size_t part = MIN(bytes, PART_BYTES);
         memcpy(at, next, part);
         at += part;
         next += part;

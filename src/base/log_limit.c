@@ -6,13 +6,14 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/time_units.h"
 
 #define LINES_PER_SECOND 10u
 
 bool log_limit_tick(struct log_limit *limit, const char *mod)
 {
     uint64_t now_ns = clock_mono_ns();
-    if (now_ns - limit->second_ns < 1000000000u)
+    if (now_ns - limit->second_ns < NS_PER_S)
         return limit->suppressed > 0;
     limit->second_ns = now_ns;
     limit->lines = 0;

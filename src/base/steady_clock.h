@@ -6,6 +6,7 @@
 #define BASE_STEADY_CLOCK_H
 
 #include "base/clock.h"
+#include "base/minmax.h"
 
 /** The clock follows small steps of the wall clock, until their sum exceeds this tolerance. */
 #define STEADY_CLOCK_TOLERANCE_NS INT64_C(10000000)
@@ -51,7 +52,7 @@ static inline uint64_t steady_clock_read(struct steady_clock *clock, uint64_t mi
     uint64_t boot_ns, utc_ns = steady_clock_read_system(&boot_ns), shift_ns = boot_ns + clock->origin_ns - utc_ns;
     if (!steady_clock_is_near(shift_ns, clock->shift_ns))
         clock->shift_ns = steady_clock_is_near(shift_ns, 0) ? 0 : shift_ns;
-    return utc_ns + clock->shift_ns > min_ns ? utc_ns + clock->shift_ns : min_ns;
+    return MAX(utc_ns + clock->shift_ns, min_ns);
 }
 
 #endif

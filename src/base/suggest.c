@@ -4,10 +4,7 @@
 #include <stdint.h>
 #include <string.h>
 
-static unsigned min_unsigned(unsigned a, unsigned b)
-{
-    return a < b ? a : b;
-}
+#include "base/minmax.h"
 
 /* Restricted Damerau-Levenshtein distance: no letter is edited twice. */
 unsigned suggest_distance(const char *a, const char *b)
@@ -22,10 +19,10 @@ unsigned suggest_distance(const char *a, const char *b)
         rows[0][j] = (uint8_t)j;
     for (size_t i = 1; i <= a_length; i++) {
         for (size_t j = 1; j <= b_length; j++) {
-            unsigned replace = rows[i - 1][j - 1] + (a[i - 1] != b[j - 1]);
-            unsigned best = min_unsigned(replace, min_unsigned(rows[i - 1][j], rows[i][j - 1]) + 1);
+            int replace = rows[i - 1][j - 1] + (a[i - 1] != b[j - 1]);
+            int best = MIN(replace, MIN(rows[i - 1][j], rows[i][j - 1]) + 1);
             if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
-                best = min_unsigned(best, rows[i - 2][j - 2] + 1);
+                best = MIN(best, rows[i - 2][j - 2] + 1);
             rows[i][j] = (uint8_t)best;
         }
     }

@@ -5,6 +5,7 @@
 #define BASE_SYSTEM_TIME_H
 
 #include "base/clock.h"
+#include "base/time_units.h"
 
 /** One reading of the machine's clocks. */
 struct system_time {
@@ -20,12 +21,12 @@ uint64_t system_boot_id(void);
 
 static inline uint64_t system_uptime_us(void)
 {
-    return clock_ns(CLOCK_BOOTTIME) / 1000u;
+    return clock_ns(CLOCK_BOOTTIME) / NS_PER_US;
 }
 
 static inline uint64_t system_wall_us(void)
 {
-    return clock_utc_ns() / 1000u;
+    return clock_utc_ns() / NS_PER_US;
 }
 
 static inline struct system_time system_time_now(void)

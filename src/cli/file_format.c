@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "cli/data/npy_header.h"
 #include "storage/snapshot/format.h"
 
@@ -32,11 +33,7 @@ static const struct file_format formats[] = {
 static const struct file_format pickle = {.description = "a pickle", .load_remedy = CONVERT_REMEDY};
 static const struct file_format text = {.description = "text", .load_remedy = CONVERT_REMEDY, .has_no_header = true};
 
-#define FORMAT(name, remedy)                           \
-    &(const struct file_format)                        \
-    {                                                  \
-        .description = (name), .load_remedy = (remedy) \
-    }
+#define FORMAT(name, remedy) &(const struct file_format){.description = (name), .load_remedy = (remedy)}
 #define SIGNATURE(offset, magic, format) {offset, sizeof(magic) - 1, magic, format}
 
 /* These formats are only recognized in an input. A pickle's signature includes its first opcode, so that few arrays of
@@ -79,7 +76,7 @@ static bool is_table_of_text(const unsigned char *head, size_t bytes)
         return false;
     bool is_utf16 = memcmp(head, "\xff\xfe", 2) == 0 || memcmp(head, "\xfe\xff", 2) == 0;
     bool has_digit = false, has_separator = false;
-    size_t end = bytes < FILE_FORMAT_HEAD_BYTES ? bytes : FILE_FORMAT_HEAD_BYTES, others = 0;
+    size_t end = MIN(bytes, FILE_FORMAT_HEAD_BYTES), others = 0;
     for (size_t i = is_utf16 ? 2 : 0; i < end; i++) {
         bool is_control = head[i] < ' ' && !isspace(head[i]);
         if (is_control && !is_utf16)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/grid_nodes.h"
 
+#include "base/minmax.h"
 #include "base/parallel.h"
 #include "base/units.h"
 #include "cli/snapshot/snapshot.h"
@@ -92,7 +93,7 @@ enum cli_exit grid_nodes_pick(const struct cli *cli, struct mcomp *grid, const s
 void grid_nodes_update_config(const struct cli *cli, const struct config *config)
 {
     const struct mcomp_options options = {.client_name = "mcomp/" MCOMP_VERSION, .max_sessions = 1};
-    uint32_t timeout_ms = cli_timeout_ms(cli) < SERVER_WAIT_MS ? cli_timeout_ms(cli) : SERVER_WAIT_MS;
+    uint32_t timeout_ms = MIN(cli_timeout_ms(cli), SERVER_WAIT_MS);
     struct mcomp *grid = NULL;
     if (mcomp_open(&grid, config->path, &options, NULL) == MCOMP_OK &&
         mcomp_refresh_nodes(grid, timeout_ms, NULL) == MCOMP_OK)

@@ -2,6 +2,7 @@
 #include "cli/protection.h"
 
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "client/regions/directory_access.h"
 
 /* Raw access must not depend on the directory's node. Without the directory, the nodes still refuse single pieces. */
@@ -19,13 +20,13 @@ static uint64_t find_structure(const struct region_directory *directory, uint64_
             from < info->address + info->bytes && info->address < to)
             to = info->address;
     }
-    return to > from ? to : from;
+    return MAX(to, from);
 }
 
 bool protection_allows_ranges(const struct cli *cli, struct mcomp *grid, const struct protection_range *ranges,
                               size_t count, bool *is_plain, struct mcomp_error *error)
 {
-    uint32_t timeout_ms = cli_timeout_ms(cli) < CHECK_TIMEOUT_MS ? cli_timeout_ms(cli) : CHECK_TIMEOUT_MS;
+    uint32_t timeout_ms = MIN(cli_timeout_ms(cli), CHECK_TIMEOUT_MS);
     const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms, .error = error};
     struct region_directory directory;
     enum mcomp_status status = region_load_directory(&call, &directory);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/cli.h"
 #include "client/conn/default_grid.h"
@@ -36,7 +37,7 @@ static enum cli_exit apply_url(struct cli *cli, const char *name)
     if (!set_certificates(&cli->url))
         return cli_quit(cli, CLI_FAILED, "out of memory");
     if (cli->timeout_ns == UINT64_MAX && cli->url.timeout_ms)
-        cli->timeout_ns = cli->url.timeout_ms * UINT64_C(1000000);
+        cli->timeout_ns = cli->url.timeout_ms * NS_PER_MS;
     return CLI_DONE;
 }
 

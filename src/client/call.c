@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/call.h"
 
+#include "base/time_units.h"
 #include "client/direct/direct_multi.h"
 #include "client/direct/direct_read.h"
 #include "client/operation_functions.h"
@@ -56,7 +57,7 @@ static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submi
     submission->timeout_ms = submit_timeout_ms(grid, timeout_ms);
     submission->deadline_ns = submission->timeout_ms == MCOMP_NO_TIMEOUT
                                   ? NEVER
-                                  : clock_mono_ns() + (uint64_t)submission->timeout_ms * 1000000u;
+                                  : clock_mono_ns() + (uint64_t)submission->timeout_ms * NS_PER_MS;
     status =
         pool_acquire(grid, &queue, is_long_poll(submission), submission->timeout_ms, submission->deadline_ns, error);
     if (status != MCOMP_OK)

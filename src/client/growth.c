@@ -2,6 +2,7 @@
 /** Learns of nodes that were added to the grid after the handle's configuration was written. */
 #include "client/growth.h"
 
+#include "base/minmax.h"
 #include "client/submit.h"
 #include "config/endpoint.h"
 
@@ -49,7 +50,7 @@ static bool learn_nodes(struct mcomp *grid, const Mcomp__V1__StatusResult *resul
             return false;
     /* a process that does not serve its node reports the count, but no addresses */
     uint32_t listed = config_listed_nodes(&grid->config);
-    config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
+    config_raise_node_count(&grid->config, MIN(result->node_count, listed));
     config_raise_node_count(&grid->config, (uint32_t)count);
     return true;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/submit.h"
 
+#include "base/time_units.h"
 #include "client/direct/direct_multi.h"
 #include "client/direct/direct_read.h"
 #include "client/op.h"
@@ -12,7 +13,7 @@
 /* The coarse clock costs a quarter of the precise one. Its maximum lag is added. */
 uint64_t submit_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms)
 {
-    uint64_t timeout_ns = (uint64_t)timeout_ms * 1000000u;
+    uint64_t timeout_ns = (uint64_t)timeout_ms * NS_PER_MS;
     if (timeout_ms == MCOMP_NO_TIMEOUT)
         return NEVER;
     if (timeout_ms < COARSE_FROM_MS)

@@ -3,6 +3,7 @@
 #ifndef CLIENT_SUBMIT_H
 #define CLIENT_SUBMIT_H
 
+#include "base/time_units.h"
 #include "client/engine.h"
 
 /* timeouts of at least this length use the cheaper coarse clock, which lags by up to a tick */
@@ -49,7 +50,7 @@ static inline bool submit_can_share_clock(const struct mcomp_queue *queue, uint3
 /** Returns the deadline of an operation submitted now, based on the shared clock reading. */
 static inline uint64_t submit_shared_deadline_ns(const struct mcomp_queue *queue, uint32_t timeout_ms)
 {
-    return queue->shared_ns + (uint64_t)timeout_ms * 1000000u;
+    return queue->shared_ns + (uint64_t)timeout_ms * NS_PER_MS;
 }
 
 /** Returns the deadline of an operation submitted now, by reading the clock. It may be a tick late, but is never

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "base/suggest.h"
 #include "base/text.h"
 #include "config/endpoint.h"
@@ -112,7 +113,7 @@ static enum mcomp_status check_addresses(const char *addresses, struct err *err)
     for (unsigned count = 0; status == MCOMP_OK && addresses; count++) {
         char text[sizeof found->text + 1];
         size_t bytes = strcspn(addresses, ",");
-        snprintf(text, sizeof text, "%.*s", (int)(bytes < sizeof text ? bytes : sizeof text), addresses);
+        snprintf(text, sizeof text, "%.*s", (int)MIN(bytes, sizeof text), addresses);
         addresses = addresses[bytes] ? addresses + bytes + 1 : NULL;
         if (count == GRID_NODES_MAX)
             status = err_set(err, MCOMP_INVALID_ARGUMENT, "it has more than %u addresses", GRID_NODES_MAX);

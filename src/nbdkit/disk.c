@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "client/regions/range.h"
 #include "mcomp_txn.h"
 
@@ -19,7 +20,6 @@
 #define SILENCE_NS 5000000000u  /* from then on people are told */
 #define GREETING_MS 2000u
 #define CHECK_MS 2000u
-#define NS_PER_MS 1000000u
 #define TEXT_BYTES (MCOMP_ERROR_TEXT_BYTES + 128u)
 
 struct piece {

@@ -7,10 +7,9 @@
 #include <string.h>
 
 #include "base/name.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "core/regions/format.h"
-
-#define NS_PER_MS 1000000u
 
 static enum mcomp_status take_offset(struct settings *settings, const char *value, struct err *err)
 {

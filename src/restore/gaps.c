@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "restore/gaps.h"
 
+#include "base/minmax.h"
+
 /** Returns true if another region may overwrite the snapshot's bytes of this one, wherever they are in a gap. */
 static bool is_reusable(const struct placement *placement, const struct region_entry *old)
 {
@@ -67,7 +69,7 @@ enum mcomp_status gap_find(struct gap_finder *finder, const struct region_spec *
     const struct placement_input *input = finder->placement->input;
     const struct region_span area = region_node_area(finder->directory, spec->node);
     *address = GAP_NONE;
-    for (from = from > area.from ? from : area.from;;) {
+    for (from = MAX(from, area.from);;) {
         uint64_t at = region_first_fit(finder->directory, spec, NULL, 0, from, area.to), used = at;
         if (at == UINT64_MAX)
             return MCOMP_OK;

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 /** Context for region_source callbacks. `status` distinguishes a damaged file from a damaged region directory. */
 struct reader_context {
     struct snapshot_reader *reader;
@@ -22,7 +24,7 @@ static enum mcomp_status read_bytes(void *self, uint64_t address, void *bytes, s
 static enum mcomp_status find_used_address(void *self, uint64_t from, uint64_t to, uint64_t *at, struct err *err)
 {
     struct reader_context *source = self;
-    uint64_t array = snapshot_reader_grid_bytes(source->reader), end = to < array ? to : array, window;
+    uint64_t array = snapshot_reader_grid_bytes(source->reader), end = MIN(to, array), window;
     uint8_t *bytes = malloc(SNAPSHOT_CHUNK_BYTES);
     enum mcomp_status status = bytes ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     bool found = false;
@@ -31,7 +33,7 @@ static enum mcomp_status find_used_address(void *self, uint64_t from, uint64_t t
         *at = status == MCOMP_OK && window > *at ? window : *at;
         if (status != MCOMP_OK || *at >= end)
             break;
-        uint64_t length = end - *at < SNAPSHOT_CHUNK_BYTES ? end - *at : SNAPSHOT_CHUNK_BYTES, zeros = 0;
+        uint64_t length = MIN(end - *at, SNAPSHOT_CHUNK_BYTES), zeros = 0;
         status = snapshot_reader_read(source->reader, *at, length, bytes, err);
         while (status == MCOMP_OK && zeros < length && bytes[zeros] == 0)
             zeros++;
@@ -112,7 +114,7 @@ enum mcomp_status image_set_directory(struct image *image, const struct region_d
 uint32_t image_node_count(const struct snapshot_reader *reader, uint64_t segment_size, uint32_t initial_nodes)
 {
     uint64_t nodes = (snapshot_reader_grid_bytes(reader) + segment_size - 1) / segment_size;
-    return nodes > initial_nodes ? (uint32_t)nodes : initial_nodes;
+    return (uint32_t)MAX(nodes, initial_nodes);
 }
 
 void image_close(struct image *image)
@@ -127,7 +129,7 @@ static enum mcomp_status read_reshaped(void *self, uint64_t address, void *bytes
 {
     struct image *image = self;
     uint64_t array = image->reader ? snapshot_reader_grid_bytes(image->reader) : 0;
-    uint64_t stored = address >= array ? 0 : array - address < length ? array - address : length;
+    uint64_t stored = address >= array ? 0 : MIN(array - address, length);
     memset((uint8_t *)bytes + stored, 0, length - stored);
     enum mcomp_status status = stored ? snapshot_reader_read(image->reader, address, stored, bytes, err) : MCOMP_OK;
     if (status == MCOMP_OK && image->move.end) {
@@ -146,8 +148,7 @@ static enum mcomp_status find_used_reshaped(void *self, uint64_t from, uint64_t 
     struct reader_context source = {.reader = image->reader};
     uint64_t moved_end, moved = region_move_next_range(&image->move, from, &moved_end);
     *at = to;
-    enum mcomp_status status =
-        image->reader ? find_used_address(&source, from, moved < to ? moved : to, at, err) : MCOMP_OK;
+    enum mcomp_status status = image->reader ? find_used_address(&source, from, MIN(moved, to), at, err) : MCOMP_OK;
     image->file_is_damaged |= status == MCOMP_DATA_LOSS;
     return status;
 }

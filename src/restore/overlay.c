@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 #define FIRST_CAPACITY 16u
 
 static bool add_patch(struct overlay *overlay, struct patch patch)
@@ -58,8 +60,8 @@ void overlay_free(struct overlay *overlay)
 static enum mcomp_status apply_patch(const struct patch *patch, const struct region_source *base, uint64_t address,
                                      uint64_t length, uint8_t *bytes, struct err *err)
 {
-    uint64_t from = patch->address > address ? patch->address : address;
-    uint64_t to = patch->address + patch->bytes < address + length ? patch->address + patch->bytes : address + length;
+    uint64_t from = MAX(patch->address, address);
+    uint64_t to = MIN(patch->address + patch->bytes, address + length);
     if (from >= to)
         return MCOMP_OK;
     uint8_t *target = bytes + (from - address);
@@ -91,7 +93,7 @@ uint64_t overlay_next_range(const struct overlay *overlay, uint64_t address, uin
         const struct patch *patch = &overlay->patches[i];
         uint64_t from = patch->address / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
         uint64_t to = (patch->address + patch->bytes + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
-        from = from > address ? from : address;
+        from = MAX(from, address);
         if (from < to && from < begin) {
             begin = from;
             *end = to;

@@ -4,6 +4,7 @@
 #ifndef RESTORE_PARTS_H
 #define RESTORE_PARTS_H
 
+#include "base/minmax.h"
 #include "core/structures/dict.h"
 #include "core/structures/shrink_record.h"
 #include "restore/placement.h"
@@ -119,7 +120,7 @@ static inline bool part_may_use_added_nodes(const struct placement *placement, c
 /** Returns the length up to which the part's node lets it take blocks without asking the directory. */
 static inline uint64_t part_claimed_bytes(const struct part *part)
 {
-    return part->stored_bytes > part_used_bytes(part) ? part->stored_bytes : part_used_bytes(part);
+    return MAX(part->stored_bytes, part_used_bytes(part));
 }
 
 /** Appends a copy of `part`. Errors: RESOURCE_EXHAUSTED. */

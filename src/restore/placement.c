@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "core/regions/entry_copy.h"
 #include "core/structures/shrink_record.h"
@@ -197,7 +198,7 @@ static bool is_changed(const struct placement *placement, const struct region_en
 static void fill_part(const struct part *old, const struct region_entry *entry, struct overlay *overlay)
 {
     const struct mcomp_region_info *from = &old->entry.info, *to = &entry->info;
-    uint64_t copied = from->bytes < to->bytes ? from->bytes : to->bytes;
+    uint64_t copied = MIN(from->bytes, to->bytes);
     bool has_moved = from->address != to->address, has_new_range = !hash_range_equals(old->dict.range, entry->range);
     bool is_shorter = to->bytes < from->bytes && shrink_record_applies(&old->dict);
     uint8_t header[DICT_HEADER_BYTES], copy[REGION_ENTRY_BYTES];

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/units.h"
 #include "restore/gaps.h"
 
@@ -87,7 +88,7 @@ static uint64_t choose_length(const struct item *item, struct attempt attempt)
     uint64_t now = item->entry->info.bytes, least = item->source ? part_least_bytes(item->source) : 0;
     if (item->source && item->is_too_short)
         return attempt.is_generous ? item->source->entry.info.bytes : least;
-    least = least > attempt.other_bytes ? least : attempt.other_bytes;
+    least = MAX(least, attempt.other_bytes);
     return attempt.other_bytes && least < now ? least : now;
 }
 

@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "core/regions/lock_table.h"
 #include "core/regions/move.h"
@@ -68,8 +69,7 @@ static bool name_ranged_part(const struct rebuild *rebuild, const char *base_nam
         return region_format_part_name(base_name, 0, entry->info.name, &ignored) == MCOMP_OK;
     entry->info.one_node = true; /* as region_part_number() requires */
     entry->info.in_place = false;
-    entry->info.alignment =
-        entry->info.alignment > REGION_PART_ALIGNMENT ? entry->info.alignment : REGION_PART_ALIGNMENT;
+    entry->info.alignment = MAX(entry->info.alignment, REGION_PART_ALIGNMENT);
     if (number > 0 && !region_find(rebuild->directory, entry->info.name))
         return true;
     for (number = 1; number < REGION_DICT_PARTS_MAX; number++) {
@@ -324,7 +324,7 @@ static bool next_missing_range(const struct rebuild *rebuild, const char *base_n
                                uint64_t *next, struct hash_range *missing)
 {
     const struct region_directory *directory = rebuild->directory;
-    for (*next = *next > keys.first ? *next : keys.first; *next <= keys.last;) {
+    for (*next = MAX(*next, keys.first); *next <= keys.last;) {
         uint64_t first = *next, end = keys.last + UINT64_C(1);
         FOR_EACH_CANDIDATE (i, directory, base_name) {
             const struct region_entry *entry = &directory->entries[i];

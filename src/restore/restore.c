@@ -15,6 +15,7 @@
 #include <sys/random.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "restore/image.h"
 #include "restore/live_grid.h"
 
@@ -356,11 +357,6 @@ static struct window_slot *find_free_slot(struct restore *restore)
     return NULL;
 }
 
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /** Sends one window of the file, or zeros up to the next window, stopping at *end. Sets *end to the address after the
  *  sent range. */
 static enum mcomp_status send_window(struct restore *restore, const struct node_transfer *transfer,
@@ -373,11 +369,11 @@ static enum mcomp_status send_window(struct restore *restore, const struct node_
     if (status != MCOMP_OK)
         return status;
     if (window > transfer->next_address) {
-        *end = min_u64(min_u64(*end, window), transfer->next_address + ZEROS_MAX);
+        *end = MIN(MIN(*end, window), transfer->next_address + ZEROS_MAX);
         submit(restore, slot, transfer->next_address, NULL, 0, *end - transfer->next_address);
         return MCOMP_OK;
     }
-    *end = min_u64(*end, window + chunk_window_bytes(snapshot_reader_header(reader)->segment_size, window));
+    *end = MIN(*end, window + chunk_window_bytes(snapshot_reader_header(reader)->segment_size, window));
     status = snapshot_reader_pages(reader, window, slot->buffer, &pages, &data, err);
     if (status == MCOMP_OK)
         submit_pages(restore, slot, window, (uint32_t)((transfer->next_address - window) / SNAPSHOT_PAGE_BYTES),
@@ -403,12 +399,12 @@ static void send_next(struct restore *restore, struct node_transfer *transfer, s
     enum mcomp_status status;
     struct err err;
     if (changed == transfer->next_address) {
-        end = min_u64(min_u64(end, changed_end), transfer->next_address + SNAPSHOT_CHUNK_BYTES);
+        end = MIN(MIN(end, changed_end), transfer->next_address + SNAPSHOT_CHUNK_BYTES);
         status = image_read(&restore->image, transfer->next_address, end - transfer->next_address, slot->buffer, &err);
         if (status == MCOMP_OK)
             submit_buffer(restore, slot, transfer->next_address, end - transfer->next_address);
     } else {
-        end = min_u64(end, changed);
+        end = MIN(end, changed);
         status = send_window(restore, transfer, slot, &end, &err);
     }
     if (status != MCOMP_OK) {
@@ -483,7 +479,7 @@ static bool send_all(struct restore *restore)
 static enum mcomp_status open_transfers(struct restore *restore, struct err *err)
 {
     uint64_t k = mcomp_segment_size(restore->plan->grid);
-    restore->slot_count = restore->free_slots = (uint32_t)min_u64((uint64_t)restore->nodes * SLOTS_PER_NODE, SLOTS_MAX);
+    restore->slot_count = restore->free_slots = (uint32_t)MIN((uint64_t)restore->nodes * SLOTS_PER_NODE, SLOTS_MAX);
     restore->lanes = calloc(restore->nodes, sizeof *restore->lanes);
     restore->slots = calloc(restore->slot_count, sizeof *restore->slots);
     bool ok = restore->lanes && restore->slots;

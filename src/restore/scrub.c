@@ -3,18 +3,15 @@
 
 #include <string.h>
 
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
+#include "base/minmax.h"
 
 /** Zeroes the parts of [from, to) that are on lost nodes. */
 static void zero_lost(const struct placement *placement, uint64_t from, uint64_t to, struct overlay *overlay)
 {
     const uint64_t segment = placement->old.segment_bytes;
-    to = min_u64(to, placement->input->nodes * segment);
+    to = MIN(to, placement->input->nodes * segment);
     for (uint64_t end; from < to; from = end) {
-        end = min_u64((from / segment + 1) * segment, to);
+        end = MIN((from / segment + 1) * segment, to);
         if (placement_is_lost(placement, from))
             overlay_add_zeros(overlay, from, end - from);
     }
@@ -31,8 +28,7 @@ static uint64_t count_kept_bytes(const struct placement *placement, const struct
     const struct part *part = part_list_find_address(&placement->old_parts, old->info.address);
     /* The name counts too, because it determines the rights, and clients choose the other fields. */
     bool is_same = entry_is_same_region(old, now) && strcmp(old->info.name, now->info.name) == 0;
-    return is_same || (part && stays[part - placement->old_parts.items]) ? min_u64(old->info.bytes, now->info.bytes)
-                                                                         : 0;
+    return is_same || (part && stays[part - placement->old_parts.items]) ? MIN(old->info.bytes, now->info.bytes) : 0;
 }
 
 static const struct region_entry *find_at_same_address(const struct region_directory *directory,
@@ -53,7 +49,7 @@ static void scrub_in_place_region(const struct placement *placement, const struc
     for (size_t i = 0; i < current->count; i++) {
         const struct region_span left = entry_span(old), right = entry_span(&current->entries[i]);
         if (strcmp(old->info.name, current->entries[i].info.name) != 0)
-            zero_lost(placement, left.from > right.from ? left.from : right.from, min_u64(left.to, right.to), overlay);
+            zero_lost(placement, MAX(left.from, right.from), MIN(left.to, right.to), overlay);
     }
 }
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/test_defects.h"
 
 #define MAGIC_PREFIX "mcomp" /* start of the header of every structure */
@@ -211,7 +212,7 @@ static enum mcomp_status scan_node(const struct placement *placement, uint32_t n
     uint64_t stride = UINT64_C(1) << __builtin_ctzll(segment | REGION_PART_ALIGNMENT), total = segment / stride;
     enum mcomp_status status = MCOMP_OK;
     for (uint64_t done = 0; status == MCOMP_OK && done < total; done += PLACEMENT_WORDS_MAX) {
-        size_t count = total - done < PLACEMENT_WORDS_MAX ? total - done : PLACEMENT_WORDS_MAX;
+        size_t count = MIN(total - done, PLACEMENT_WORDS_MAX);
         uint64_t address = node * segment + done * stride;
         status = input->read_words(input->live.self, address, stride, count, words, err);
         for (size_t i = 0; status == MCOMP_OK && i < count; i++, address += stride)

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "net/daemon/deadline.h"
 #include "net/daemon/notify.h"
 #include "server/gateway/gateway.h"
@@ -98,7 +99,7 @@ void process_tune_malloc(void)
 
 void process_start(struct process *process)
 {
-    double half_s = notify_watchdog_s() / 2, period_s = half_s < PING_INTERVAL_S ? half_s : PING_INTERVAL_S;
+    double half_s = notify_watchdog_s() / 2, period_s = MIN(half_s, PING_INTERVAL_S);
     notify_long_work(false); /* ends the startup work that lobby_wait() may have announced */
     gateway_open();
     ev_async_init(&process->gateway_stopped, gateway_stopped_cb);

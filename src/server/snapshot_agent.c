@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/priority.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "core/snapshot/freeze.h"
 #include "server/journal/evidence.h"
 #include "server/journal/replicated.h"
@@ -142,7 +143,7 @@ static void begin_hold(struct snapshot_agent *agent, const struct segment_comman
     }
     agent->hold = (struct hold){.mark = command->mark,
                                 .since_ns = now_ns,
-                                .lease_end_ns = now_ns + command->lease_ms * UINT64_C(1000000),
+                                .lease_end_ns = now_ns + command->lease_ms * NS_PER_MS,
                                 .pending = *command};
     segment_freeze(agent->node->segment);
     restore_gate_freeze_end(agent->node->gate);
@@ -217,7 +218,8 @@ static void handle_freeze(struct snapshot_agent *agent, const struct segment_com
         return;
     }
     freeze_know_round(&agent->freeze, segment_max_round(agent->node->segment)); /* a restore may have raised it */
-    freeze_on_freeze(&agent->freeze, command->round, (uint64_t)command->lease_ms * 1000000u, clock_mono_ns(), &effects);
+    freeze_on_freeze(&agent->freeze, command->round, (uint64_t)command->lease_ms * NS_PER_MS, clock_mono_ns(),
+                     &effects);
     if (effects.answer == FREEZE_ANSWER_NONE) /* do not store a command that was rejected */
         agent->pending = *command;
     apply_effects(agent, &effects);
@@ -278,7 +280,7 @@ static uint32_t wait_ms(const struct snapshot_agent *agent)
     next_ns = agent->hold.mark && agent->hold.lease_end_ns < next_ns ? agent->hold.lease_end_ns : next_ns;
     if (next_ns == UINT64_MAX)
         return SEGMENT_NO_TIMEOUT;
-    return next_ns <= now_ns ? 0 : (uint32_t)((next_ns - now_ns) / 1000000u + 1);
+    return next_ns <= now_ns ? 0 : (uint32_t)((next_ns - now_ns) / NS_PER_MS + 1);
 }
 
 static void *snapshot_agent_main(void *arg)

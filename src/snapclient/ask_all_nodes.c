@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/parallel.h"
 #include "config/addresses.h"
 
@@ -110,9 +111,8 @@ uint64_t query_history_start(struct node_query *listed, const struct config *con
             requests[i] = &request;
     query_each_node(other, config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ns);
     for (uint32_t i = 0; i < count; i++) {
-        uint64_t node_ns =
-            history_start(&listed[i]) < history_start(&other[i]) ? history_start(&listed[i]) : history_start(&other[i]);
-        start_ns = node_ns > start_ns ? node_ns : start_ns;
+        uint64_t node_ns = MIN(history_start(&listed[i]), history_start(&other[i]));
+        start_ns = MAX(node_ns, start_ns);
     }
     node_query_close(other, count);
     free(other);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "net/daemon/added_nodes.h"
 #include "net/daemon/rights.h"
 #include "snapd/snapd.h"
@@ -28,7 +29,7 @@ enum mcomp_status snapd_follow_node_count(const struct snapd *snapd, uint32_t *c
     struct segment_found found;
     /* without a segment, this node refuses every round anyway */
     (void)!segment_find(config->grid, snapd_memory(snapd), &found, NULL);
-    *count = found.node_count > config->nodes ? found.node_count : config->nodes;
+    *count = MAX(found.node_count, config->nodes);
     if (snapd->node >= *count)
         return err_set(err, MCOMP_UNAVAILABLE,
                        "node %" PRIu32 " has not joined the grid yet, or its server has not started", snapd->node);

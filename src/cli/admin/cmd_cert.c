@@ -8,7 +8,9 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/node_keys.h"
@@ -17,11 +19,9 @@
 #include "cli/output/output.h"
 #include "config/addresses.h"
 
-#define NS_PER_S 1000000000u
 #define DATE_BYTES 10 /* Length of a date such as 2027-12-21. */
 /* Renew this many days before expiry, which is before `mcomp doctor` and the log start to warn. */
 #define RENEW_WITHIN_DAYS 60
-#define DAY_S INT64_C(86400)
 #define HOSTS_BYTES (ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
 #define NO_OWNER UINT32_MAX
 
@@ -260,7 +260,7 @@ static void print_node_hints(const struct cert_context *context, const struct no
         bool has_two = second[0] && strcmp(home, second) != 0;
         if (!issued->has[i])
             continue;
-        first = i < first ? i : first;
+        first = MIN(i, first);
         print_hint(context, "Copy the files of node %" PRIu32 ", and %s, to the same place on %s%s%s.\n", i,
                    context->authority.cert, home, has_two ? " and, for its second process, on " : "",
                    has_two ? second : "");
@@ -354,7 +354,7 @@ static bool matches_name(const struct cert_file *cert_file, const char *name)
 static bool is_due_for_renewal(const struct cert_file *cert_file)
 {
     int64_t left = cert_file->info.identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
-    return left < DAY_S * (cert_file->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
+    return left < S_PER_DAY * (cert_file->info.authority ? ISSUE_DAYS : RENEW_WITHIN_DAYS);
 }
 
 /** Records a user's or administrator's old and new certificate, since copies of a key are renewed separately. */

@@ -6,12 +6,11 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
 
-#define NS_PER_S 1000000000u
-#define DAY_S 86400
 #define SOON_DAYS 30
 
 struct show_settings {
@@ -34,7 +33,7 @@ static const char *format_time(int64_t seconds, char text[CLOCK_TEXT_BYTES])
 static int64_t days_left(const struct certificate_info *info)
 {
     int64_t left = info->identity.not_after_s - (int64_t)(clock_utc_ns() / NS_PER_S);
-    return left < 0 ? -1 : left / DAY_S;
+    return left < 0 ? -1 : left / S_PER_DAY;
 }
 
 static json_t *certificate_json(const char *path, const struct certificate_info *info)

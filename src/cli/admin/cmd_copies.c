@@ -8,6 +8,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/admin/compare_copies.h"
 #include "cli/admin/processes.h"
@@ -338,7 +340,7 @@ static enum cli_exit show_replicated(const struct cli *cli, struct mcomp *grid, 
 {
     struct process_survey survey;
     struct mcomp_error error;
-    const uint32_t timeout_ms = cli_timeout_ms(cli) < REFRESH_TIMEOUT_MS ? cli_timeout_ms(cli) : REFRESH_TIMEOUT_MS;
+    const uint32_t timeout_ms = MIN(cli_timeout_ms(cli), REFRESH_TIMEOUT_MS);
     /* Nodes that have yet to join count while waiting, and if it is unknown which have joined. */
     const bool includes_pending = mcomp_refresh_nodes(grid, timeout_ms, NULL) != MCOMP_OK || wait_ns > 0;
     const uint32_t nodes = includes_pending ? config_listed_nodes(&grid->config) : mcomp_total_nodes(grid);
@@ -459,7 +461,7 @@ static enum cli_exit disable_replication(const struct cli *cli)
     }
     uint32_t count = mcomp_total_nodes(grid);
     struct teardown_state *teardowns = calloc(count, sizeof *teardowns);
-    uint64_t end_ns = timeout_ms ? clock_mono_ns() + UINT64_C(1000000) * timeout_ms : UINT64_MAX;
+    uint64_t end_ns = timeout_ms ? clock_mono_ns() + NS_PER_MS * timeout_ms : UINT64_MAX;
     while (teardowns && advance_teardown(cli, grid, teardowns, count) > 0 && clock_mono_ns() < end_ns)
         (void)poll(NULL, 0, STEP_PAUSE_MS);
     enum cli_exit code =
@@ -475,14 +477,14 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
 {
     const struct copies_settings *settings = opaque;
     struct cli waiting = *cli; /* A connection string needs a running server, so --wait covers that, too. */
-    uint64_t wait_ms = settings->wait_ns / 1000000u;
+    uint64_t wait_ms = settings->wait_ns / NS_PER_MS;
     const bool keeps = settings->keep != KEEP_NOT_GIVEN;
     if (keeps != (settings->node != MCOMP_NO_NODE))
         return cli_quit(cli, CLI_USAGE, "--keep and --node belong together: give both");
     if (keeps && (settings->number || settings->wait_ns))
         return cli_quit(cli, CLI_USAGE, "--keep: leave out %s", settings->number ? settings->number : "--wait");
     if (wait_ms > cli->usual_timeout_ms && !settings->number)
-        waiting.usual_timeout_ms = wait_ms < INT32_MAX ? (uint32_t)wait_ms : INT32_MAX;
+        waiting.usual_timeout_ms = (uint32_t)MIN(wait_ms, INT32_MAX);
     enum cli_exit code = cli_connect(&waiting);
     if (code != CLI_DONE)
         return code;

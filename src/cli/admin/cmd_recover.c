@@ -11,6 +11,8 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/admin/council.h"
 #include "cli/admin/journal_times.h"
@@ -442,7 +444,7 @@ static enum mcomp_status wait_for_recovery(struct grid_state *state, uint32_t co
 /** Waits until `expected` nodes serve the data of their journals, and reports the result. */
 static enum cli_exit wait_until_serving(struct grid_state *state, uint32_t expected)
 {
-    uint64_t end_ns = clock_mono_ns() + cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS) * UINT64_C(1000000);
+    uint64_t end_ns = clock_mono_ns() + cli_other_timeout_ms(state->cli, CLI_TIMEOUT_DEFAULT_MS) * NS_PER_MS;
     do {
         (void)poll(NULL, 0, POLL_INTERVAL_MS);
         query_nodes(state);
@@ -546,8 +548,7 @@ static void query_council(struct grid_state *state, bool expects_loss)
 {
     const struct council_report *council = &state->council;
     uint32_t timeout_ms = cli_timeout_ms(state->cli);
-    uint64_t end_ns =
-        clock_mono_ns() + (timeout_ms > MISSING_WAIT_MS ? timeout_ms : MISSING_WAIT_MS) * UINT64_C(1000000);
+    uint64_t end_ns = clock_mono_ns() + MAX(timeout_ms, MISSING_WAIT_MS) * NS_PER_MS;
     for (;;) {
         council_query(state->grid, timeout_ms, &state->council);
         if (council->is_working || council->can_recover || !(expects_loss || council->is_uncertain) ||
@@ -584,9 +585,9 @@ static enum cli_exit recover_council(struct grid_state *state, bool is_confirmed
     journal_times_accept(cli, state->grid, CLI_TIMEOUT_DEFAULT_MS);
     if (council_recover(state->grid, state->council.survivor, cli_timeout_ms(cli), &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    uint32_t wait_ms = cli_timeout_ms(cli) > COUNCIL_WAIT_MS ? cli_timeout_ms(cli) : COUNCIL_WAIT_MS;
-    uint64_t end_ns = clock_mono_ns() + wait_ms * UINT64_C(1000000);
-    uint64_t grace_end_ns = clock_mono_ns() + MISSING_WAIT_MS * UINT64_C(1000000);
+    uint32_t wait_ms = MAX(cli_timeout_ms(cli), COUNCIL_WAIT_MS);
+    uint64_t end_ns = clock_mono_ns() + wait_ms * NS_PER_MS;
+    uint64_t grace_end_ns = clock_mono_ns() + MISSING_WAIT_MS * NS_PER_MS;
     while (!has_settled(state) && clock_mono_ns() < (state->council.missing[0] ? grace_end_ns : end_ns))
         (void)poll(NULL, 0, POLL_INTERVAL_MS);
     if (state->council.problem[0])

@@ -7,7 +7,9 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/parallel.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "client/call.h"
@@ -43,7 +45,7 @@ static void *run_comparison(void *arg)
     struct comparison_call *call = arg;
     Mcomp__V1__CompareCopies request = MCOMP__V1__COMPARE_COPIES__INIT;
     request.keep = call->keep;
-    for (int pause_ms = 1;; pause_ms = 2 * pause_ms < POLL_MAX_MS ? 2 * pause_ms : POLL_MAX_MS) {
+    for (int pause_ms = 1;; pause_ms = MIN(2 * pause_ms, POLL_MAX_MS)) {
         call->status = call_node(call->grid, WIRE_OP_COMPARE_COPIES, call->node, &request, handle_result, call,
                                  call->timeout_ms, &call->error);
         if (call->status == MCOMP_UNIMPLEMENTED)
@@ -131,7 +133,7 @@ void compare_copies_check(struct findings *findings, const struct process_survey
         equal.has[node] = last->state == COMPARISON_EQUAL;
         pending.has[node] = last->state == COMPARISON_PENDING;
         unsupported.has[node] = last->state == COMPARISON_UNSUPPORTED || last->state == COMPARISON_UNREPORTED;
-        oldest_ms = last->age_ms > oldest_ms ? last->age_ms : oldest_ms;
+        oldest_ms = MAX(last->age_ms, oldest_ms);
     }
     if (count_nodes(&unsupported) > 0)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, CHECK,
@@ -143,7 +145,7 @@ void compare_copies_check(struct findings *findings, const struct process_survey
                       node_set_format(&pending, nodes));
     if (count_nodes(&equal) > 0)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_OK, CHECK, "the copies of %s were equal at most %s ago",
-                      node_set_format(&equal, nodes), units_format_duration((oldest_ms + 1) * 1000000u, age));
+                      node_set_format(&equal, nodes), units_format_duration((oldest_ms + 1) * NS_PER_MS, age));
 }
 
 /* ---- choosing a copy ---- */

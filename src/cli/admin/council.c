@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "client/handle.h"
 #include "copies.pb-c.h"
 #include "net/link/blocking.h"
@@ -21,7 +22,7 @@ typedef Mcomp__Copies__V1__Response Response;
 
 static struct blocking_limit deadline_after(uint32_t ms)
 {
-    return (struct blocking_limit){clock_mono_ns() + ms * UINT64_C(1000000), -1};
+    return (struct blocking_limit){clock_mono_ns() + ms * NS_PER_MS, -1};
 }
 
 static enum mcomp_status connect_member(struct channel *channel, const struct mcomp *grid, uint32_t node,

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/needs.h"
@@ -99,7 +100,7 @@ static enum mcomp_status read_file(const char *path, struct pem_buffer *content,
     ssize_t bytes = getdelim(&content->text, &capacity, '\0', file);
     int reason = ferror(file) ? errno : ENODATA;
     fclose(file);
-    content->bytes = bytes > 0 ? (size_t)bytes : 0;
+    content->bytes = (size_t)MAX(bytes, 0);
     return bytes > 0 ? MCOMP_OK : err_sys(err, reason, "cannot read %s", path);
 }
 

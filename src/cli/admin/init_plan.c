@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "config/endpoint.h"
 #include "core/regions/format.h"
 
@@ -248,7 +249,7 @@ static void print_snapshot_section(const struct init_plan *plan, FILE *out)
     if (plan->durability != INIT_SNAPSHOTS && plan->segment_size / 2 > PRESERVE_BYTES_MIN) {
         uint64_t eighth = plan->segment_size / 8 / PAGE_BYTES * PAGE_BYTES;
         fputs("  preserve_limit = ", out);
-        print_size(eighth > PRESERVE_BYTES_MIN ? eighth : PRESERVE_BYTES_MIN, out);
+        print_size(MAX(eighth, PRESERVE_BYTES_MIN), out);
     }
     if (plan->shared_snapshots)
         fprintf(out, "\n           directory = \"%s\"  shared = true", plan->shared_snapshots);

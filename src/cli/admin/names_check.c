@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/data/quota_output.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/max_regions.h"
@@ -48,7 +49,7 @@ static double names_percent(const struct user_quota *quota)
 static double fullness(const struct user_quota *quota)
 {
     double bytes = bytes_percent(quota), names = names_percent(quota);
-    return quota->names.count == 0 ? -1 : bytes > names ? bytes : names;
+    return quota->names.count == 0 ? -1 : MAX(bytes, names);
 }
 
 static int compare_fullest_first(const void *a, const void *b)
@@ -98,7 +99,7 @@ static void check_quotas(struct findings *findings, struct quota_report *quotas)
             findings, GRADE_HINT, "quotas",
             "%zu more, beginning with user %s, use %u %% or more of a limit: the metrics mcomp_quota_* list all users",
             tight - shown, quotas->users[shown].user, WARN_PERCENT);
-    shown = tight > shown ? tight : shown;
+    shown = MAX(tight, shown);
     if (count > shown)
         report(findings, GRADE_OK, "quotas",
                "%zu more use at most %u %% of their limits; 'mcomp region list --user NAME' shows one", count - shown,

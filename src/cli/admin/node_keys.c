@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/admin/cert_files.h"
 #include "config/addresses.h"
@@ -17,7 +18,7 @@
 #define HOSTS_BYTES (2 * ISSUE_NAMES_BYTES + CONFIG_HOST_BYTES)
 #define OWNER_BYTES 24
 #define NO_NODE GRID_NODES_MAX
-#define CLOCK_MARGIN_S (UINT64_C(30) * 86400)
+#define CLOCK_MARGIN_S (UINT64_C(30) * S_PER_DAY)
 
 struct record {
     bool replaces_key, retires_key;
@@ -101,7 +102,7 @@ enum mcomp_status node_keys_list_serials(const struct config *config, const stru
             continue;
         if (record.replaces_key) { /* the lines so far belong to earlier keys */
             list[strcspn(list, ",")] = '\0';
-        } else if (record.expiry_s + CLOCK_MARGIN_S >= clock_utc_ns() / 1000000000u) {
+        } else if (record.expiry_s + CLOCK_MARGIN_S >= clock_utc_ns() / NS_PER_S) {
             if (asprintf(serials, "%s,%s", list, record.serial) < 0)
                 *serials = NULL;
             free(list);
@@ -177,7 +178,7 @@ bool node_keys_is_shut_out(const struct config *config, const char *serial)
     char revoked[CONFIG_REVOKED_BYTES];
     const uint64_t expiry_s = find_expiry(config, serial);
     memcpy(revoked, config->security.revoked, sizeof revoked);
-    return find_item(revoked, serial) || (expiry_s && expiry_s < clock_utc_ns() / 1000000000u);
+    return find_item(revoked, serial) || (expiry_s && expiry_s < clock_utc_ns() / NS_PER_S);
 }
 
 /** Returns true if any record retires the key of a user or administrator. */
@@ -212,7 +213,7 @@ static enum mcomp_status list_revoked(const struct config *config, bool includes
     enum mcomp_status code =
         !ferror(file) && fseek(file, 0, SEEK_SET) == 0 ? MCOMP_OK : err_sys(err, errno, "cannot read %s", path);
     for (uint32_t i = 1; code == MCOMP_OK && read_record(file, &record); i++) {
-        bool has_expired = record.expiry_s + CLOCK_MARGIN_S < clock_utc_ns() / 1000000000u;
+        bool has_expired = record.expiry_s + CLOCK_MARGIN_S < clock_utc_ns() / NS_PER_S;
         size_t bytes = strlen(record.serial) + 1, used = strlen(revoked);
         char *listed = find_item(revoked, record.serial);
         if (listed && has_expired && find_expiry(config, record.serial) == record.expiry_s)

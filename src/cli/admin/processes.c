@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/parallel.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "cli/admin/council.h"
 #include "cli/grid_nodes.h"
 #include "cli/inspect/copies.h"
@@ -21,7 +23,6 @@
 
 #define DOWN_TIMEOUT_MS 1000u    /* Timeout for a process that is probably down. */
 #define STANDBY_TIMEOUT_MS 5000u /* Upper limit for other standbys, which may have failed a moment ago. */
-#define NS_PER_S UINT64_C(1000000000)
 #define COPY_TEXT(array, text) text_show(array, sizeof(array), text, strlen(text))
 
 void processes_add_nodes(struct mcomp *handle, const struct config *config)
@@ -227,7 +228,7 @@ static void query_standbys(struct process_survey *survey, uint32_t timeout_ms)
         const uint32_t limit_ms = process_has_backup(serving) ? STANDBY_TIMEOUT_MS : DOWN_TIMEOUT_MS;
         /* a partial status does not say which process serves */
         if (survey->handle[i % 2] && !survey->state[i / 2][i % 2].is_serving && !serving->security.partial)
-            tasks[count++] = (struct survey_task){survey, i / 2, timeout_ms < limit_ms ? timeout_ms : limit_ms, i % 2};
+            tasks[count++] = (struct survey_task){survey, i / 2, MIN(timeout_ms, limit_ms), i % 2};
     }
     if (count)
         run_parallel(query_process, tasks, sizeof *tasks, count);

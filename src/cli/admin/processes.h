@@ -6,13 +6,14 @@
 
 #include <jansson.h>
 
+#include "base/time_units.h"
 #include "cli/inspect/findings.h"
 #include "cli/inspect/growth.h"
 #include "cli/machine/runner.h"
 #include "mcomp_look.h"
 
 #define PROCESS_NAME_BYTES 40u
-#define EXPIRY_WARNING_S (UINT64_C(30) * 86400)
+#define EXPIRY_WARNING_S (UINT64_C(30) * S_PER_DAY)
 #define RENEW_CA_TEXT "run 'mcomp cert renew ca', copy ca.crt to all machines, and send the servers SIGHUP"
 
 enum link_state { LINK_WORKS, LINK_STALLED, LINK_UNTRUSTED, LINK_UNREACHABLE, LINK_UNRESOLVED };

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/float16.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "cli/array/datetime.h"
 #include "core/regions/format.h"
@@ -176,7 +177,7 @@ long double element_round(const struct element_type *type, long double value)
         return type->bytes <= 4 ? (float)value : type->bytes == 8 ? (double)value : value;
     int exponent;
     (void)frexpl(value, &exponent);
-    exponent = exponent - 11 > -24 ? exponent - 11 : -24; /* that of the last bit */
+    exponent = MAX(exponent - 11, -24); /* that of the last bit */
     return ldexpl(nearbyintl(ldexpl(value, -exponent)), exponent);
 }
 
@@ -219,7 +220,7 @@ static void print_real(FILE *out, const struct element_type *type, long double v
         fputs(text, out);
         return;
     }
-    for (int place = exponent > 0 ? exponent : 0; place >= 0 || exponent - place < count; place--) {
+    for (int place = MAX(exponent, 0); place >= 0 || exponent - place < count; place--) {
         const int digit = exponent - place;
         if (place == -1)
             fputc('.', out);

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 #define LINE_WIDTH 75
 #define PRECISION 8
 
@@ -36,11 +38,6 @@ struct printer {
     const uint8_t *next; /* the next element to print */
 };
 
-static int max_int(int a, int b)
-{
-    return a > b ? a : b;
-}
-
 /* ---- values ---- */
 
 static bool is_scientific(const struct element_type *type, const struct real_format *format)
@@ -57,9 +54,9 @@ static const char *format_digits(const struct element_type *type, const struct r
 {
     int digits = element_format_shortest(type, value, text);
     if (!is_scientific(type, format))
-        digits = max_int(0, digits - (int)strtol(strchr(text, 'e') + 1, NULL, 10));
-    snprintf(text, ELEMENT_REAL_BYTES, is_scientific(type, format) ? "%+#.*Le" : "%+#.*Lf",
-             digits < PRECISION ? digits : PRECISION, value);
+        digits = MAX(0, digits - (int)strtol(strchr(text, 'e') + 1, NULL, 10));
+    snprintf(text, ELEMENT_REAL_BYTES, is_scientific(type, format) ? "%+#.*Le" : "%+#.*Lf", MIN(digits, PRECISION),
+             value);
     char *end = text + strcspn(text, "e");
     const char *exponent = *end ? end + 1 : "";
     while (end[-1] == '0')
@@ -75,7 +72,7 @@ static void print_real(FILE *out, const struct element_type *type, const struct 
     const char *suffix = is_imaginary ? "j" : "";
     const int right = format->right + (is_scientific(type, format) ? format->exponent + 2 : 0);
     const int special = format->has_special ? 3 + (is_imaginary || format->has_negative_infinity) : 0;
-    const int left = max_int(format->left, special - right - 1);
+    const int left = MAX(format->left, special - right - 1);
     if (!isfinite(value)) {
         snprintf(text, sizeof text, "%c%s", value < 0 ? '-' : '+', isnan(value) ? "nan" : "inf");
         fprintf(out, "%*s%s", left + right + 1, text + (text[0] == '+' && !is_imaginary), suffix);
@@ -105,9 +102,9 @@ static void visit_real(const struct printer *printer, const struct element_type 
         format->has_special = true;
         format->has_negative_infinity |= value < 0;
     } else if (printer->pass == FIND_WIDTH) {
-        format->exponent = max_int(format->exponent, (int)strlen(format_digits(type, format, value, text)) - 1);
-        format->left = max_int(format->left, (int)strcspn(text, ".") - (text[0] == '+' && !is_imaginary));
-        format->right = max_int(format->right, (int)strlen(strchr(text, '.') + 1));
+        format->exponent = MAX(format->exponent, (int)strlen(format_digits(type, format, value, text)) - 1);
+        format->left = MAX(format->left, (int)strcspn(text, ".") - (text[0] == '+' && !is_imaginary));
+        format->right = MAX(format->right, (int)strlen(strchr(text, '.') + 1));
     } else if (value != 0) {
         format->smallest = format->largest > 0 ? fminl(format->smallest, fabsl(value)) : fabsl(value);
         format->largest = fmaxl(format->largest, fabsl(value));
@@ -129,7 +126,7 @@ static void visit_integer(const struct printer *printer, const struct element_ty
     } else {
         snprintf(text, sizeof text, "%.0Lf", value);
     }
-    format->width = max_int(format->width, type->kind == 'b' ? (int)strlen("False") : (int)strlen(text));
+    format->width = MAX(format->width, type->kind == 'b' ? (int)strlen("False") : (int)strlen(text));
     if (printer->pass == PRINT)
         fprintf(printer->word, "%*s", format->width, text);
 }

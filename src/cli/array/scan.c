@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "client/regions/arithmetic.h"
 
 /* Nodes are slow at reducing short runs. So they return a result for each column of cells that are narrower than this.
@@ -35,11 +36,6 @@ struct scanner {
     struct err *err;
 };
 
-static uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static uint64_t divide_up(uint64_t a, uint64_t b)
 {
     return (a + b - 1) / b;
@@ -47,7 +43,7 @@ static uint64_t divide_up(uint64_t a, uint64_t b)
 
 static void tally_add(struct tally *tally, uint64_t first, uint64_t count)
 {
-    tally->first = tally->count ? min_u64(tally->first, first) : first;
+    tally->first = tally->count ? MIN(tally->first, first) : first;
     tally->count += count;
 }
 
@@ -94,7 +90,7 @@ static enum mcomp_status scanner_open(struct scanner *scanner, const struct arra
         (struct scanner){.array = array,
                          .row_elements = array_row_elements(array),
                          .asks_nodes = array->region && !array->record_text && type->number && !type->is_big_endian,
-                         .buffer = malloc(min_u64(array_block_elements(array), array->elements) * array->element_bytes),
+                         .buffer = malloc(MIN(array_block_elements(array), array->elements) * array->element_bytes),
                          .lanes = malloc(sizeof *scanner->lanes),
                          .err = err};
     return scanner->buffer && scanner->lanes ? MCOMP_OK : err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
@@ -111,17 +107,17 @@ static uint64_t count_reducible(const struct array *array, uint64_t first)
 {
     const uint64_t on_node =
         array->node_bytes - (array->info.address + first * array->element_bytes) % array->node_bytes;
-    return min_u64(on_node, region_reduce_bytes_max(array->region)) / array->element_bytes;
+    return MIN(on_node, region_reduce_bytes_max(array->region)) / array->element_bytes;
 }
 
 /** Returns the block that starts at the element `first`, and ends with its band at the latest. */
 static struct block next_block(const struct scanner *scanner, uint64_t first, uint64_t band_rows)
 {
     const uint64_t row = scanner->row_elements, band = band_rows * row;
-    uint64_t count = min_u64(array_block_elements(scanner->array), scanner->array->elements - first);
+    uint64_t count = MIN(array_block_elements(scanner->array), scanner->array->elements - first);
     if (scanner->asks_nodes)
-        count = min_u64(count, count_reducible(scanner->array, first));
-    count = min_u64(count ? count : 1, first % row ? row - first % row : band - first % band);
+        count = MIN(count, count_reducible(scanner->array, first));
+    count = MIN(count ? count : 1, first % row ? row - first % row : band - first % band);
     return (struct block){first, count > row ? count - count % row : count};
 }
 
@@ -163,8 +159,8 @@ static void advance_row(struct field_statistics *statistics, uint64_t end, bool 
 
 static void extend_range(struct field_statistics *statistics, long double low, long double high)
 {
-    statistics->minimum = low < statistics->minimum ? low : statistics->minimum;
-    statistics->maximum = high > statistics->maximum ? high : statistics->maximum;
+    statistics->minimum = MIN(low, statistics->minimum);
+    statistics->maximum = MAX(high, statistics->maximum);
 }
 
 /** A field's values in the block that was read. */
@@ -194,7 +190,7 @@ static void add_values(const struct array *array, const void *data, struct block
     double low = (double)statistics->minimum, high = (double)statistics->maximum;
     for (uint64_t position = block.first * field->count; position < end;) {
         const uint64_t row = position / columns, column = position % columns, zeros = statistics->zeros.count;
-        const uint64_t start = position, row_end = min_u64(end, position - column + columns);
+        const uint64_t start = position, row_end = MIN(end, position - column + columns);
         struct cell *cell =
             &statistics->cell[row / statistics->cell_rows * statistics->band_cells + column / statistics->cell_columns];
         for (uint64_t left = statistics->cell_columns - column % statistics->cell_columns; position < row_end;
@@ -298,7 +294,7 @@ static enum mcomp_status ask_for_block(struct scanner *scanner, uint64_t first, 
     enum mcomp_status status = MCOMP_OK;
     scanner->lanes->count = 0;
     for (uint64_t at = first, end = first + columns; at < end && status == MCOMP_OK;) {
-        const uint64_t part = min_u64(width - at % scanner->row_elements % width, end - at);
+        const uint64_t part = MIN(width - at % scanner->row_elements % width, end - at);
         const uint64_t count = part < width ? 1 : (end - at) / width;
         status = ask_for_lanes(scanner, at, rows, count, part);
         at += count * part;
@@ -336,7 +332,7 @@ static enum mcomp_status add_from_node(struct scanner *scanner, struct block blo
 {
     const struct lanes *lanes = scanner->lanes;
     const struct element_type *type = &statistics->field->type;
-    const uint64_t columns = min_u64(block.count, scanner->row_elements), rows = block.count / columns;
+    const uint64_t columns = MIN(block.count, scanner->row_elements), rows = block.count / columns;
     uint64_t zeros = block.count;
     enum mcomp_status status = ask_for_block(scanner, block.first, rows, columns, statistics);
     for (size_t i = 0; status == MCOMP_OK && i < lanes->count; i++)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/table/id_index.h"
 
 #define ABRIDGE_ABOVE 1000u /* NumPy's default threshold, in elements */
@@ -43,9 +44,9 @@ static enum mcomp_status gather(const struct array *array, const struct slice *s
             /* The window stays on the element's node, since others may be down. */
             const uint64_t before = (array->info.address + position * size) % array->node_bytes;
             const uint64_t back = before / size, ahead = (array->node_bytes - before) / size;
-            first = position - (position % width < back ? position % width : back);
+            first = position - MIN(position % width, back);
             end = position + (width - position % width < ahead ? width - position % width : ahead ? ahead : 1);
-            end = end < array->elements ? end : array->elements;
+            end = MIN(end, array->elements);
             if ((status = array_read(array, first * size, (end - first) * size, window, err)) != MCOMP_OK)
                 break;
         }

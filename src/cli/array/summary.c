@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/array/table_scan.h"
 
 #define SHAPE_MAX (MCOMP_REGION_DIMENSIONS_MAX + ARRAY_FIELD_DIMENSIONS_MAX)
@@ -175,7 +176,7 @@ static void choose_bins(const struct field_statistics *statistics, struct histog
     const bool is_integer = element_part_type(&statistics->field->type).kind != 'f';
     const long double width = is_integer ? ceill((range + 1) / SCAN_BINS_MAX) : range / SCAN_BINS_MAX;
     histogram->bins = is_integer ? (uint32_t)ceill((range + 1) / width) : range > 0 ? SCAN_BINS_MAX : 1;
-    histogram->bins = histogram->bins < SCAN_BINS_MAX ? histogram->bins : SCAN_BINS_MAX;
+    histogram->bins = MIN(histogram->bins, SCAN_BINS_MAX);
     for (uint32_t i = 0; i < histogram->bins; i++)
         histogram->edge[i] = (double)(low + i * width);
     histogram->edge[histogram->bins] = (double)statistics->maximum;

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "core/structures/siphash.h"
 
 #define SAMPLED_INTEGERS 65536u
@@ -98,8 +99,8 @@ static void add_row(void *arg, struct table_id row_id, const float *weights)
         }
         cell->sum += value;
         cell->finite++;
-        pass->minimum = value < pass->minimum ? value : pass->minimum;
-        pass->maximum = value > pass->maximum ? value : pass->maximum;
+        pass->minimum = MIN(value, pass->minimum);
+        pass->maximum = MAX(value, pass->maximum);
         if (value == 0 && zeros++ == 0)
             tally_id(pass, &statistics->zeros, id, column);
     }

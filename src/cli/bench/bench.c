@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/bench/bench_txn.h"
 #include "cli/interrupt.h"
@@ -21,7 +22,6 @@
 
 #define ASK_MOST 64u
 #define EVENTS_MAX 64
-#define NS_PER_S UINT64_C(1000000000)
 #define SHOW_TIME_MS 1000
 
 /** All of one run. Owner: bench_run(). */

@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/name.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/data/guard.h"
 #include "cli/overwrite.h"
@@ -25,7 +26,7 @@
 #define NOT_EXECUTABLE_CODE 126
 #define SIGNAL_CODE 128
 #define FENCE_BYTES 64u
-#define KILL_GRACE_NS (2 * 1000000000u) /* Time between SIGTERM and SIGKILL when the lock is lost. */
+#define KILL_GRACE_NS (2 * NS_PER_S) /* Time between SIGTERM and SIGKILL when the lock is lost. */
 #define NAME_BYTES 96u
 
 struct lock_settings {
@@ -157,7 +158,7 @@ static void wait_for_event(struct lock_runner *runner)
     mcomp_queue_flush(runner->queue);
     if (poll(fds, 3,
              !runner->lost              ? -1
-             : now_ns < runner->kill_ns ? (int)((runner->kill_ns - now_ns) / 1000000u) + 1
+             : now_ns < runner->kill_ns ? (int)((runner->kill_ns - now_ns) / NS_PER_MS) + 1
                                         : 0) < 0)
         return;
     if (fds[2].revents) {
@@ -217,8 +218,8 @@ static enum cli_exit run_locked(struct lock_runner *runner, char **line)
 
 static uint32_t to_timeout_ms(uint64_t ns)
 {
-    return ns == NOT_GIVEN || ns / 1000000u >= MCOMP_NO_TIMEOUT ? MCOMP_NO_TIMEOUT
-                                                                : (uint32_t)((ns + 999999u) / 1000000u);
+    return ns == NOT_GIVEN || ns / NS_PER_MS >= MCOMP_NO_TIMEOUT ? MCOMP_NO_TIMEOUT
+                                                                 : (uint32_t)((ns + NS_PER_MS - 1) / NS_PER_MS);
 }
 
 /** Acquires the lock at runner->place, or else at `address`. `until_ns` is the deadline, or NOT_GIVEN to wait forever.

@@ -3,6 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
@@ -51,7 +53,7 @@ static bool fill_table(struct table *table, const struct mcomp_lock_holder *hold
         snprintf(row[COLUMN_NAME].text, TABLE_CELL_BYTES, "%.*s", (int)TABLE_CELL_BYTES - 1,
                  holders[i].name[0] ? holders[i].name : "(unnamed)");
         snprintf(row[COLUMN_HELD].text, TABLE_CELL_BYTES, "%s",
-                 units_format_duration(holders[i].held_ms * 1000000, held));
+                 units_format_duration(holders[i].held_ms * NS_PER_MS, held));
         snprintf(row[COLUMN_USER].text, TABLE_CELL_BYTES, "%s", holders[i].user);
     }
     return true;
@@ -116,7 +118,7 @@ static enum cli_exit list_holders(const struct cli *cli, struct mcomp *grid, str
     }
     if (status != MCOMP_OK)
         return cli_fail(cli, &error, false);
-    size_t count = state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX;
+    size_t count = MIN(state.holders, HOLDERS_MAX);
     return cli->json ? cli_json_done(cli, output_json(state_json(&found, count))) : print_holders(cli, &found, count);
 }
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "base/units.h"
 #include "cli/commands.h"
@@ -338,7 +339,7 @@ static enum mcomp_status grow_parts(const struct cli *cli, const struct region_c
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < parts->count && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &parts->entry[i]->info;
-        smallest = info->bytes < smallest ? info->bytes : smallest;
+        smallest = MIN(info->bytes, smallest);
         if (info->bytes <= share)
             status = grow_region(call, info->name, share);
         grown += status == MCOMP_OK && info->bytes < share;
@@ -464,8 +465,7 @@ static enum mcomp_status erase_in_place(struct mcomp *grid, const char *name, ui
         return status;
     uint64_t bytes = mcomp_region_info(region)->in_place ? mcomp_region_info(region)->bytes : 0;
     for (uint64_t at = 0; at < bytes && status == MCOMP_OK; at += sizeof zeros)
-        status = mcomp_region_write(region, at, zeros, bytes - at < sizeof zeros ? bytes - at : sizeof zeros,
-                                    timeout_ms, error);
+        status = mcomp_region_write(region, at, zeros, MIN(bytes - at, sizeof zeros), timeout_ms, error);
     mcomp_region_close(region);
     return status;
 }

@@ -12,6 +12,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+
 #define FAILED_CODE 1
 #define SIGNAL_CODE 128
 /* Carries a forwarded signal, whose number is the value, negated if the terminal sent it. An ordinary signal would be
@@ -176,7 +178,7 @@ static pid_t read_parent_pid(const char *pid)
         return 0;
     ssize_t count = read(fd, text, sizeof text - 1);
     close(fd);
-    text[count > 0 ? count : 0] = 0;
+    text[MAX(count, 0)] = 0;
     const char *name_end = strrchr(text, ')');
     return name_end && sscanf(name_end, ") %*c %d", &parent) == 1 ? (pid_t)parent : 0;
 }

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+
 #define SCAN_BYTES (64u << 10)
 
 static enum mcomp_status read_file(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
@@ -17,7 +19,7 @@ static enum mcomp_status find_used(void *self, uint64_t from, uint64_t to, uint6
 {
     uint8_t bytes[SCAN_BYTES];
     for (*at = from; *at < to;) {
-        size_t length = to - *at < sizeof bytes ? to - *at : sizeof bytes, zeros = 0;
+        size_t length = MIN(to - *at, sizeof bytes), zeros = 0;
         if (read_file(self, *at, bytes, length, err) != MCOMP_OK)
             return err->code;
         while (zeros < length && bytes[zeros] == 0)

@@ -6,6 +6,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "cli/data/array_region.h"
 #include "cli/data/temp_file.h"
 #include "core/regions/format.h"
@@ -30,7 +31,7 @@ static enum mcomp_status transpose_piece(void *arg, uint8_t *bytes, size_t *leng
             stored_index = stored_index * array->shape[axis] + index % array->shape[axis];
             index /= array->shape[axis];
         }
-        size_t count = size - skipped < *length - done ? size - skipped : *length - done;
+        size_t count = MIN(size - skipped, *length - done);
         memcpy(bytes + done, transposer->data + stored_index * size + skipped, count);
         done += count;
         transposer->position += count;

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "client/regions/directory_access.h"
 
 #define PROBE_TIMEOUT_MS 1000u /* A listing waits this long for a node. */
@@ -34,11 +35,10 @@ struct structure *suspects_inspect_regions(const struct cli *cli, struct mcomp *
         (void)cli_fail(cli, &error, false);
         return NULL;
     }
-    const struct structure_inspection inspection = {
-        .grid = grid,
-        .read_timeout_ms = call.timeout_ms < PROBE_TIMEOUT_MS ? call.timeout_ms : PROBE_TIMEOUT_MS,
-        .scan_timeout_ms = call.timeout_ms,
-        .error = &error};
+    const struct structure_inspection inspection = {.grid = grid,
+                                                    .read_timeout_ms = MIN(call.timeout_ms, PROBE_TIMEOUT_MS),
+                                                    .scan_timeout_ms = call.timeout_ms,
+                                                    .error = &error};
     struct structure *structures = structure_inspect_all(&inspection, regions, count);
     for (size_t at = 0; structures && at < directory.count; at++)
         for (size_t i = 0; directory.entries[at].is_suspect && i < count; i++)

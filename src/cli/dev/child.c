@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "cli/dev/probe.h"
 #include "cli/web/cmd_web.h"
 #include "net/daemon/notify.h"
@@ -176,6 +177,6 @@ enum mcomp_status child_start(struct local_grid *grid, uint32_t index, pid_t *pi
     }
     enum mcomp_status code = child > 0 ? MCOMP_OK : err_sys(err, errno, "cannot start a process");
     close(log_fd);
-    *pid = child > 0 ? child : 0;
+    *pid = MAX(child, 0);
     return code;
 }

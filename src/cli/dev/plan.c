@@ -8,6 +8,7 @@
 #include <sys/statvfs.h>
 
 #include "base/durable_file.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "base/units.h"
 #include "core/regions/format.h"
@@ -55,7 +56,7 @@ static uint64_t choose_max_message(uint64_t segment_size)
  *  full write load. */
 static uint64_t estimate_shared_memory(const struct plan *plan, bool at_peak)
 {
-    uint64_t size = plan->segment_size < ESTIMATED_SIZE_MAX ? plan->segment_size : ESTIMATED_SIZE_MAX;
+    uint64_t size = MIN(plan->segment_size, ESTIMATED_SIZE_MAX);
     /* metadata, and pages preserved for a snapshot */
     uint64_t overhead = at_peak ? size / 8 + size / 2 + 2 * MIB : size / 5 + 3 * MIB / 2;
     return (size + overhead + SERVER_THREADS * choose_max_message(size)) * plan->nodes * plan->copies;

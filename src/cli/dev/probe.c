@@ -5,6 +5,7 @@
 #include <poll.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "cli/reasons.h"
 #include "cli/run/health.h"
 #include "client/call.h"
@@ -18,7 +19,7 @@ static enum mcomp_status check_snapd(const struct config *config, uint32_t node,
 {
     struct exchange exchange = {0};
     exchange_response *round = NULL;
-    uint64_t deadline_ns = exchange_deadline(CALL_TIMEOUT_MS * UINT64_C(1000000));
+    uint64_t deadline_ns = exchange_deadline(CALL_TIMEOUT_MS * NS_PER_MS);
     enum mcomp_status code = exchange_open(&exchange, config, NULL, node, deadline_ns, err);
     if (code == MCOMP_OK)
         code = exchange_ask_round(&exchange, false, deadline_ns, &round, err);

@@ -13,13 +13,13 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "cli/dev/banner.h"
 #include "cli/dev/child.h"
 #include "cli/dev/journals.h"
 #include "cli/dev/remedy.h"
 #include "cli/output/out.h"
 
-#define NS_PER_MS UINT64_C(1000000)
 #define STOP_GRACE_NS UINT64_C(10000000000) /* between SIGTERM and SIGKILL */
 #define STABLE_NS UINT64_C(60000000000)     /* a process that has run for this long starts with no failures */
 #define FAILURES_MAX 5u                     /* in a row, after which the grid stops */

@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/parallel.h"
+#include "base/time_units.h"
 #include "cli/doctor/doctor.h"
 #include "cli/reasons.h"
 #include "client/admin/diagnose.h"
@@ -50,7 +51,7 @@ static void query_node(struct checked_process *process, uint32_t timeout_ms)
                                                     &process->recovery_error) == MCOMP_OK;
     if (!doctor->config->node[process->node].snapshot_address.host[0])
         return;
-    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
+    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * NS_PER_MS);
     if (exchange_open(&exchange, doctor->config, NULL, process->node, deadline_ns, &err) != MCOMP_OK ||
         exchange_ask_round(&exchange, true, deadline_ns, &process->round, &err) != MCOMP_OK) {
         snprintf(process->snapshot_problem, sizeof process->snapshot_problem, "%s", err.text);
@@ -89,7 +90,7 @@ static void query_standby_snapd(struct checked_process *process, uint32_t timeou
     exchange_response *response = NULL;
     struct exchange exchange = {0};
     struct err err;
-    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * 1000000u);
+    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * NS_PER_MS);
     if (exchange_open_process(&exchange, config, NULL, process->node, process->is_second, deadline_ns, &err) !=
             MCOMP_OK ||
         exchange_send(&exchange, &request, deadline_ns, &err) != MCOMP_OK ||

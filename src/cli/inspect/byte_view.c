@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/place.h"
 
 enum cli_exit byte_view_open(struct byte_view *view, const struct cli *cli, const char *file)
@@ -48,8 +49,8 @@ enum mcomp_status byte_view_read(const struct byte_view *view, uint64_t address,
     uint64_t from = address, to = address; /* The part of the range that is in the region. */
     if (view->region) {
         const struct mcomp_region_info *info = mcomp_region_info(view->region);
-        from = address > info->address ? address : info->address;
-        to = address + length < info->address + info->bytes ? address + length : info->address + info->bytes;
+        from = MAX(address, info->address);
+        to = MIN(address + length, info->address + info->bytes);
     }
     enum mcomp_status status = MCOMP_OK;
     if (from != address || to != address + length)

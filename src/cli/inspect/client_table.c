@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 
@@ -30,7 +32,7 @@ int client_host_bytes(const char *address)
 
 static int compare_texts(const char *a, int a_bytes, const char *b, int b_bytes)
 {
-    int order = strncmp(a, b, (size_t)(a_bytes < b_bytes ? a_bytes : b_bytes));
+    int order = strncmp(a, b, (size_t)MIN(a_bytes, b_bytes));
     return order ? order : a_bytes - b_bytes;
 }
 
@@ -70,7 +72,7 @@ size_t client_rows_merge(struct client_row *rows, size_t count)
         }
         row->connections += rows[i].connections;
         row->requests += rows[i].requests;
-        row->connected_ms = row->connected_ms > rows[i].connected_ms ? row->connected_ms : rows[i].connected_ms;
+        row->connected_ms = MAX(row->connected_ms, rows[i].connected_ms);
         add_traffic(&row->total, &rows[i].total);
         add_traffic(&row->rate, &rows[i].rate);
     }
@@ -163,7 +165,7 @@ static void fill_cells(struct table_cell *cells, const struct client_row *row)
         snprintf(cells[COLUMN_PROCESS].text, TABLE_CELL_BYTES, "%" PRIu64, client->process_id);
     else
         put_text(&cells[COLUMN_PROCESS], "", 0, "-");
-    units_format_duration(row->connected_ms * 1000000, cells[COLUMN_AGE].text);
+    units_format_duration(row->connected_ms * NS_PER_MS, cells[COLUMN_AGE].text);
     units_format_bytes(row->rate.written_bytes, cells[COLUMN_WRITE_RATE].text);
     units_format_bytes(row->rate.read_bytes, cells[COLUMN_READ_RATE].text);
     units_format_bytes(row->total.written_bytes, cells[COLUMN_WRITTEN].text);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "cli/output/output.h"
 #include "cli/inspect/client_table.h"
 
@@ -21,7 +22,7 @@ static int compare_hosts(const void *a, const void *b)
 {
     const struct user_host *left = a, *right = b;
     int order = strcmp(left->name, right->name);
-    int bytes = left->host_bytes < right->host_bytes ? left->host_bytes : right->host_bytes;
+    int bytes = MIN(left->host_bytes, right->host_bytes);
     order = order ? order : strncmp(left->address, right->address, (size_t)bytes);
     return order ? order : left->host_bytes - right->host_bytes;
 }

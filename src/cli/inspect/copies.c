@@ -4,13 +4,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/minmax.h"
 #include "cli/output/output.h"
 
 uint32_t copies_resync_percent(const struct mcomp_copy_state *primary, uint64_t segment_size)
 {
     uint64_t percent = segment_size ? (uint64_t)((double)primary->filled / (double)segment_size * 100) : 0;
     /* Cap at 99 %, since a complete copy would be reported as a backup. */
-    return percent < 99 ? (uint32_t)percent : 99;
+    return (uint32_t)MIN(percent, 99);
 }
 
 const char *copies_format_count(const struct mcomp_copy_state *state, uint64_t segment_size,

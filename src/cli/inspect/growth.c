@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "base/parallel.h"
 #include "base/text.h"
@@ -163,8 +164,8 @@ struct pending_node *growth_find_pending(const struct process_survey *survey, ui
     for (uint32_t i = 0; i < listed; i++) {
         pending[i].node = count + i;
         pending[i].address = config->node[count + i].address.text;
-        queries[i] = (struct pending_query){survey->grid, timeout_ms < PENDING_WAIT_MS ? timeout_ms : PENDING_WAIT_MS,
-                                            &pending[i], config->node[count + i].address.host, survey->runner};
+        queries[i] = (struct pending_query){survey->grid, MIN(timeout_ms, PENDING_WAIT_MS), &pending[i],
+                                            config->node[count + i].address.host, survey->runner};
     }
     if (listed)
         run_parallel(query_pending, queries, sizeof *queries, listed);

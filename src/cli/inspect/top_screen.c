@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "cli/output/screen.h"

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/admin/init_plan.h"
 #include "config/addresses.h"
 #include "config/edit.h"
@@ -42,7 +43,7 @@ static bool is_used(const struct assignment *self, const struct config_endpoint 
 {
     const struct config *config = self->plan->config;
     uint32_t home = config->server.metrics_port, second = config->server.second_metrics_port;
-    uint32_t last = home > second ? home : second, nodes = self->plan->after.nodes;
+    uint32_t last = MAX(home, second), nodes = self->plan->after.nodes;
     if (address->port == home || address->port == second ||
         (last && address->port > last && address->port <= last + 2 * nodes))
         return true;

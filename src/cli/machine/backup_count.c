@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "config/keepers.h"
 #include "snapclient/listing.h"
 #include "storage/snapshot/retention.h"
@@ -102,7 +103,7 @@ void backup_count_check(struct findings *findings, const struct machines *machin
     if (causes_find(findings->causes, CAUSED_BY_OUTAGE, MCOMP_NO_NODE))
         return;
     const struct shortage found =
-        count_underreplicated(findings->config, machines, newest_round, timeout_ms * UINT64_C(1000000));
+        count_underreplicated(findings->config, machines, newest_round, timeout_ms * NS_PER_MS);
     if (found.has_newest)
         findings_add(findings, MCOMP_NO_NODE, GRADE_HINT, "snapshots",
                      "the newest one is on fewer machines than snapshot.copies asks for: run 'mcomp machine check'");
@@ -121,7 +122,7 @@ bool backup_is_abandoned(const struct config *config, uint32_t round, uint32_t t
     if (!queries)
         return false;
     query_all_nodes(queries, config, NULL, &request, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST,
-                    timeout_ms * UINT64_C(1000000));
+                    timeout_ms * NS_PER_MS);
     size_t count = 0;
     struct file_copy *copies = listing_merge(queries, nodes, &count);
     bool is_abandoned = false;

@@ -4,11 +4,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "config/keepers.h"
 #include "snapclient/listing.h"
 
 #define POLL_MS 50
-#define SECOND_NS UINT64_C(1000000000)
 
 /** The snapshot processes' responses to List. The second processes follow the home processes. */
 struct survey {
@@ -60,17 +61,17 @@ void backups_find_lost_past(const struct machine_plan *plan, uint64_t timeout_ns
             const exchange_response *response = self->process[second * self->nodes + node].response;
             uint64_t since_ns = response && response->list->past_since_ns ? response->list->past_since_ns : UINT64_MAX;
             is_unknown |= !response && plan_moves(plan, 2 * node + second);
-            before_ns = since_ns < before_ns ? since_ns : before_ns;
+            before_ns = MIN(since_ns, before_ns);
             after_ns = since_ns < after_ns && !plan_moves(plan, 2 * node + second) ? since_ns : after_ns;
         }
         if (before_ns == UINT64_MAX) /* the node has not joined, or its past is unknown */
             continue;
         before_ns = is_unknown ? 0 : before_ns;
-        *from_ns = before_ns > *from_ns ? before_ns : *from_ns;
-        *until_ns = after_ns > *until_ns ? after_ns : *until_ns;
+        *from_ns = MAX(before_ns, *from_ns);
+        *until_ns = MAX(after_ns, *until_ns);
     }
     close_survey(self);
-    if (*until_ns - *from_ns < SECOND_NS)
+    if (*until_ns - *from_ns < NS_PER_S)
         *until_ns = *from_ns;
 }
 

@@ -4,6 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "cli/admin/cert_files.h"
 #include "cli/admin/rollback.h"
 #include "cli/machine/addresses.h"
@@ -127,7 +129,7 @@ static enum mcomp_status check_has_joined(const struct change *self, struct err 
 {
     uint32_t joined = 0;
     for (uint32_t server = 0; server < SERVERS_MAX; server++)
-        joined = self->state.server[server].joined > joined ? self->state.server[server].joined : joined;
+        joined = MAX(self->state.server[server].joined, joined);
     for (uint32_t node = joined; joined && node < self->plan.before.nodes; node++)
         if (self->settings->kind == CHANGE_REMOVE && !self->settings->force && plan_moves(&self->plan, 2 * node))
             return err_set(
@@ -185,7 +187,7 @@ enum mcomp_status change_prepare(struct change *self, struct err *err)
         cli_message(self->cli,
                     "warning: with migration = \"off\", dictionaries, queues and logs do not move to added nodes");
     if (self->before.copies > 1 && self->before.journal.mode != CONFIG_JOURNAL_OFF && plan_has_moves(&self->plan))
-        backups_find_lost_past(&self->plan, cli_timeout_ms(self->cli) * UINT64_C(1000000), &self->input.lost_from_ns,
+        backups_find_lost_past(&self->plan, cli_timeout_ms(self->cli) * NS_PER_MS, &self->input.lost_from_ns,
                                &self->input.lost_until_ns);
     self->steps = steps_create(&self->input, &self->exports);
     self->exports |= self->issuer || (self->input.is_production && self->before.security.on);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/machine/backups.h"
 #include "cli/output/output.h"
@@ -38,7 +39,7 @@ static enum mcomp_status load_plan(struct check *self, const struct cli *cli, bo
 
 static enum mcomp_status wait_until_safe(struct check *self, const struct cli *cli, uint64_t wait_ns, struct err *err)
 {
-    uint64_t start_ns = clock_mono_ns(), timeout_ns = cli_timeout_ms(cli) * UINT64_C(1000000);
+    uint64_t start_ns = clock_mono_ns(), timeout_ns = cli_timeout_ms(cli) * NS_PER_MS;
     char reported[ERR_TEXT_BYTES] = "";
     for (;;) {
         preflight_query(&self->state, &self->plan, cli_timeout_ms(cli));

@@ -7,11 +7,12 @@
 
 #include "base/clock.h"
 #include "base/disk_space.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "core/structures/dict_layout.h"
 
 #define MEMORY_FREE_PERCENT 20u /* As in the alert McompGridNearlyFull. */
-#define NS_PER_S UINT64_C(1000000000)
 #define SEE_DOCTOR "run 'mcomp doctor'"
 
 static const struct {
@@ -146,7 +147,7 @@ static struct cause *PRINTF_LIKE(5, 6) add_cause(struct grid_view *view, enum ca
     const char *host = machine == NO_MACHINE ? NULL : view->machines.host[machine];
     if (host && !view->machine[machine].problem)
         view->machine[machine].problem = kinds[kind].problem;
-    view->health = kinds[kind].health > view->health ? kinds[kind].health : view->health;
+    view->health = MAX(kinds[kind].health, view->health);
     uint32_t at = 0;
     for (; at < causes->count && causes->item[at].kind <= kind; at++)
         if (causes->item[at].kind == kind && causes->item[at].host == host)
@@ -374,7 +375,7 @@ static const struct process_state *find_current_rights(const struct grid_view *v
         for (uint32_t other = 0; other < 2 * view->survey.nodes; other++)
             rank += has_same_rights(process, get_process(view, other));
         best = rank > best_rank ? process : best;
-        best_rank = rank > best_rank ? rank : best_rank;
+        best_rank = MAX(rank, best_rank);
     }
     return best;
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/minmax.h"
 #include "base/parallel.h"
 #include "cli/admin/node_keys.h"
 #include "cli/reasons.h"
@@ -214,7 +215,7 @@ enum mcomp_status preflight_check_copies(const struct preflight *state, const st
     uint32_t joined = 0, votes = 0, council = plan_council_size(config);
     for (uint32_t server = 0; server < SERVERS_MAX; server++) {
         const struct server_report *report = &state->server[server];
-        joined = report->joined > joined ? report->joined : joined;
+        joined = MAX(report->joined, joined);
         votes += server % 2 == 0 && server / 2 < council && report->responds && !plan_moves(plan, server);
     }
     if (!plan_has_moves(plan))

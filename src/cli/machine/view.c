@@ -7,6 +7,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/machine/health.h"
 #include "cli/machine/preflight.h"
@@ -92,7 +94,7 @@ static void set_machines(struct grid_view *view, const Mcomp__V1__DiagnoseResult
         if (view->survey.state[i / 2][i % 2].own_address.port)
             hosts[i] = view->survey.state[i / 2][i % 2].own_address.host;
     find_moved_processes(view, hosts);
-    machines_from_hosts(&view->machines, hosts, known > listed ? known : listed);
+    machines_from_hosts(&view->machines, hosts, MAX(known, listed));
     view->has_server_hosts = true;
 }
 
@@ -137,8 +139,7 @@ static void query_layout(struct grid_view *view, uint32_t timeout_ms)
 /** Asks the snapshot leader for its last error. A refused connection counts as one, but a slow response does not. */
 static void query_snapshots(struct grid_view *view, uint32_t timeout_ms)
 {
-    const uint64_t deadline_ns =
-        exchange_deadline(UINT64_C(1000000) * (timeout_ms < SNAPD_TIMEOUT_MS ? timeout_ms : SNAPD_TIMEOUT_MS));
+    const uint64_t deadline_ns = exchange_deadline(NS_PER_MS * MIN(timeout_ms, SNAPD_TIMEOUT_MS));
     view->snapshot_leader = MCOMP_NO_NODE;
     view->snapshot_error[0] = 0;
     view->snapshot_reason = REASON_NONE;
@@ -179,7 +180,7 @@ static void survey_added_nodes(struct grid_view *view, uint32_t timeout_ms)
             nodes = joined;
     }
     if (nodes > survey->nodes)
-        process_survey_repeat(survey, nodes, timeout_ms < OUTAGE_TIMEOUT_MS ? timeout_ms : OUTAGE_TIMEOUT_MS);
+        process_survey_repeat(survey, nodes, MIN(timeout_ms, OUTAGE_TIMEOUT_MS));
 }
 
 static bool has_failed_probe(const struct grid_view *view)
@@ -193,7 +194,7 @@ static bool has_failed_probe(const struct grid_view *view)
 /** Queries the processes again, because a failed probe may predate a repair, or the start of the peer. */
 static void confirm_probes(struct grid_view *view, uint32_t timeout_ms)
 {
-    (void)poll(NULL, 0, (int)(timeout_ms < CONFIRM_MS ? timeout_ms : CONFIRM_MS));
+    (void)poll(NULL, 0, (int)MIN(timeout_ms, CONFIRM_MS));
     process_survey_repeat(&view->survey, view->survey.nodes, timeout_ms);
     health_assess(view);
 }
@@ -205,7 +206,7 @@ void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms)
     process_survey_run(&view->survey, timeout_ms);
     survey_added_nodes(view, timeout_ms);
     compare_addresses(view);
-    query_layout(view, timeout_ms < LAYOUT_TIMEOUT_MS ? timeout_ms : LAYOUT_TIMEOUT_MS);
+    query_layout(view, MIN(timeout_ms, LAYOUT_TIMEOUT_MS));
     query_snapshots(view, timeout_ms);
     health_assess(view);
     if (!is_confirmed && has_failed_probe(view))

@@ -6,13 +6,15 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/minmax.h"
+
 #define YEAR_2001_S UINT64_C(978307200)
 #define YEAR_2100_S UINT64_C(4102444800)
 
 uint64_t decode_integer(const uint8_t *bytes, size_t count)
 {
     uint64_t word = 0;
-    memcpy(&word, bytes, count < sizeof word ? count : sizeof word);
+    memcpy(&word, bytes, MIN(count, sizeof word));
     return word;
 }
 

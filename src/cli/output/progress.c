@@ -5,10 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 
-#define NS_PER_S 1e9
 #define RATE_WINDOW_NS UINT64_C(500000000) /* the rate is taken this often … */
 #define RATE_WEIGHT 0.3                    /* … and the newest counts this much */
 #define BAR_MIN 10u

@@ -16,6 +16,8 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "cli/admin/init_plan.h"
 #include "cli/run/placement.h"
 #include "config/exposure.h"
@@ -144,7 +146,7 @@ static _Noreturn void exec_child(const struct service *self, uint32_t index, int
     bool needs_copy = !self->is_file_usable && self->child[index].has_ever_started;
     char fd[16], usec[32], listen[SERVICE_LISTEN_BYTES];
     snprintf(fd, sizeof fd, "%d", notify_fd);
-    snprintf(usec, sizeof usec, "%" PRIu64, self->watchdog_ms * 1000);
+    snprintf(usec, sizeof usec, "%" PRIu64, self->watchdog_ms * US_PER_MS);
     /* In its own process group, the daemon gets a terminal's Ctrl-C only once, from the supervisor. */
     if (setpgid(0, 0) != 0 || fcntl(notify_fd, F_SETFD, 0) != 0 || setenv(NOTIFY_FD_VARIABLE, fd, 1) != 0 ||
         setenv("WATCHDOG_USEC", usec, 1) != 0 || (needs_copy && !pass_config_copy(self))) {
@@ -295,7 +297,7 @@ static void start_lookup(struct service *self)
             placement_check_isolation(self->lookup, &self->config);
         _exit(EXIT_SUCCESS);
     }
-    self->lookup_pid = pid > 0 ? pid : 0;
+    self->lookup_pid = MAX(pid, 0);
 }
 
 static void expect_exit(const struct service *self, struct child *child)
@@ -375,7 +377,7 @@ static void read_notifications(struct service *self, uint32_t index)
         text[bytes] = '\0';
         const char *period = strstr(text, period_key);
         if (period)
-            child->watchdog_ms = strtoull(period + strlen(period_key), NULL, 10) / 1000;
+            child->watchdog_ms = strtoull(period + strlen(period_key), NULL, 10) / US_PER_MS;
         child->has_started |= strstr(text, "READY=1") != NULL;
         child->has_ever_started |= child->has_started;
         if (strstr(text, "STOPPING=1"))
@@ -505,7 +507,7 @@ static bool check_children(struct service *self)
 static void supervise(struct service *self)
 {
     struct pollfd fds[] = {{.fd = self->signal_fd, .events = POLLIN}, {.fd = self->health_fd, .events = POLLIN}};
-    uint64_t clock_ms = clock_mono_ns() / 1000000, ping_at_ms = 0;
+    uint64_t clock_ms = clock_mono_ns() / NS_PER_MS, ping_at_ms = 0;
     notify_ready(); /* the daemons may wait for other machines, which `systemctl start` must not */
     while (check_children(self) || self->lookup_pid || !self->is_stopping) {
         if (fds[1].revents)
@@ -517,9 +519,9 @@ static void supervise(struct service *self)
             ping_at_ms = self->now_ms + self->watchdog_ms / 8;
         }
         (void)poll(fds, sizeof fds / sizeof *fds, TICK_MS);
-        uint64_t elapsed_ms = clock_mono_ns() / 1000000 - clock_ms;
+        uint64_t elapsed_ms = clock_mono_ns() / NS_PER_MS - clock_ms;
         clock_ms += elapsed_ms;
-        self->now_ms += elapsed_ms < TICK_MS ? elapsed_ms : TICK_MS;
+        self->now_ms += MIN(elapsed_ms, TICK_MS);
         read_signals(self);
         reap_children(self);
         if (!poll_file(self))

@@ -12,6 +12,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/progress.h"
 #include "cli/snapshot/past_time.h"
@@ -294,7 +296,7 @@ static uint64_t estimate_bytes(const struct snapshot_ranges *ranges, uint64_t st
     uint64_t bytes = 0;
     for (size_t i = 0; i < ranges->count; i++)
         bytes += ranges->end[i] - ranges->start[i];
-    return bytes < stored_pages * SNAPSHOT_PAGE_BYTES ? bytes : stored_pages * SNAPSHOT_PAGE_BYTES;
+    return MIN(bytes, stored_pages * SNAPSHOT_PAGE_BYTES);
 }
 
 /** Downloads the file into the temporary directory. */
@@ -449,7 +451,7 @@ enum mcomp_status file_fetch(const struct cli *cli, const struct config *config,
 {
     struct fetcher fetcher = {.cli = cli, .config = config, .file = file};
     fetcher.download = (struct download){.config = config,
-                                         .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * 1000000u,
+                                         .timeout_ns = (uint64_t)cli_other_timeout_ms(cli, TIMEOUT_MS) * NS_PER_MS,
                                          .ranges = &file->ranges,
                                          .warn = print_warning,
                                          .arg = cli,

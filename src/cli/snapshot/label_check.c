@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/time_units.h"
 #include "config/addresses.h"
 #include "snapclient/listing.h"
 
@@ -55,8 +56,7 @@ void label_check_files(struct findings *findings, const bool *responds, uint32_t
     }
     for (uint32_t i = 0; i < nodes; i++)
         requests[i] = responds[i] ? &request : NULL;
-    query_each_node(listed, config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST,
-                    timeout_ms * UINT64_C(1000000));
+    query_each_node(listed, config, NULL, requests, MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_LIST, timeout_ms * NS_PER_MS);
     struct lost_label *lost = listing_find_lost_labels(listed, nodes, &count);
     if (count > 0) {
         free(lost);

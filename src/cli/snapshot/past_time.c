@@ -9,9 +9,8 @@
 #include <time.h>
 
 #include "base/text.h"
+#include "base/time_units.h"
 
-#define NS_PER_S UINT64_C(1000000000)
-#define DAY_S 86400
 #define DIGITS "0123456789"
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 #define FORMS \
@@ -107,13 +106,13 @@ static uint64_t consume_unit(const char **at)
         uint64_t ns;
     } units[] = {
         {"ns", 1},
-        {"us", 1000},
-        {"ms", 1000000},
+        {"us", NS_PER_US},
+        {"ms", NS_PER_MS},
         {"s sec secs second seconds", NS_PER_S},
         {"m min mins minute minutes", 60 * NS_PER_S},
-        {"h hr hrs hour hours", 3600 * NS_PER_S},
-        {"d day days", DAY_S * NS_PER_S},
-        {"w week weeks", 7 * NS_PER_S * DAY_S},
+        {"h hr hrs hour hours", NS_PER_HOUR},
+        {"d day days", NS_PER_DAY},
+        {"w week weeks", 7 * NS_PER_DAY},
     };
     skip_blanks(at);
     /* Reject a lone "M": it is ambiguous, because other tools use it for months. */
@@ -166,8 +165,8 @@ static bool parse_epoch(const char *at, uint64_t *utc_ns)
 {
     size_t digits = strspn(at, DIGITS);
     uint64_t unit = digits == 9 || digits == 10 ? NS_PER_S
-                    : digits == 13              ? 1000000
-                    : digits == 16              ? 1000
+                    : digits == 13              ? NS_PER_MS
+                    : digits == 16              ? NS_PER_US
                     : digits == 19              ? 1
                                                 : 0,
              count;
@@ -300,7 +299,7 @@ static size_t find_instants(const struct civil_time *time, time_t wall, time_t i
         return 1;
     for (int side = -1; side <= 1; side += 2) {
         struct tm tm;
-        time_t instant = wall - local_offset_s(wall + (time_t)side * DAY_S);
+        time_t instant = wall - local_offset_s(wall + (time_t)side * S_PER_DAY);
         if (localtime_r(&instant, &tm) && instant + tm.tm_gmtoff == wall && (count == 0 || instant != instants[0]) &&
             (!time->zone_name[0] || strcasecmp(time->zone_name, tm.tm_zone) == 0))
             instants[count++] = instant;
@@ -331,7 +330,7 @@ static enum mcomp_status resolve_wall_time(const struct civil_time *time, time_t
     char first[16], second[16];
     time_t instants[2];
     size_t count = find_instants(time, wall, instants);
-    *utc_ns = instant_ns(time, count ? instants[0] : wall - local_offset_s(wall + DAY_S));
+    *utc_ns = instant_ns(time, count ? instants[0] : wall - local_offset_s(wall + S_PER_DAY));
     if (*utc_ns > now_ns && !time->has_date) /* The caller retries with yesterday's date. */
         return MCOMP_OK;
     if (count == 0 && time->zone_name[0]) {
@@ -363,9 +362,10 @@ static enum mcomp_status resolve(const struct civil_time *time, uint64_t now_ns,
     }
     time_t now = (time_t)(now_ns / NS_PER_S),
            wall_now = now + (time->has_offset ? time->offset_s : local_offset_s(now));
-    time_t today = wall_now - wall_now % DAY_S + tm.tm_hour * 3600L + tm.tm_min * 60L + tm.tm_sec;
+    time_t today = wall_now - wall_now % S_PER_DAY + tm.tm_hour * 3600L + tm.tm_min * 60L + tm.tm_sec;
     enum mcomp_status code = resolve_wall_time(time, today, now_ns, utc_ns, err);
-    return code == MCOMP_OK && *utc_ns > now_ns ? resolve_wall_time(time, today - DAY_S, now_ns, utc_ns, err) : code;
+    return code == MCOMP_OK && *utc_ns > now_ns ? resolve_wall_time(time, today - S_PER_DAY, now_ns, utc_ns, err)
+                                                : code;
 }
 
 static enum mcomp_status parse(const char *text, uint64_t now_ns, uint64_t *utc_ns, struct err *err)

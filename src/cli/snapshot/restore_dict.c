@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
 #include "base/name.h"
+#include "base/time_units.h"
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "cli/snapshot/restore_io.h"
@@ -155,7 +157,7 @@ static void restore_window(struct dict_restore *restore, const struct mcomp_dict
                            const struct dict_value *state, const struct fingerprint *live)
 {
     const uint8_t *end = state->data + state->bytes;
-    uint64_t calls = 0, period_ms = (le64_get(state->data) - le64_get(end - DICT_WINDOW_RECORD_BYTES)) / 1000u;
+    uint64_t calls = 0, period_ms = (le64_get(state->data) - le64_get(end - DICT_WINDOW_RECORD_BYTES)) / US_PER_MS;
     for (const uint8_t *record = state->data + DICT_NUMBER_BYTES; record + DICT_WINDOW_RECORD_BYTES <= end;
          record += DICT_WINDOW_RECORD_BYTES)
         calls += le32_get(record + sizeof(uint64_t));
@@ -179,7 +181,7 @@ static void restore_rate_limiter(struct dict_restore *restore, const struct mcom
 static uint64_t region_now_ms(const struct old_region *region)
 {
     const struct system_time now = system_time_now();
-    return dict_clock_read(&region->clock, &now) / 1000u;
+    return dict_clock_read(&region->clock, &now) / US_PER_MS;
 }
 
 /** Converts a stored entry to its client form. The value is valid until the next call. On failure, sets restore->err
@@ -372,7 +374,7 @@ static struct mcomp_dict_options snapshot_dict_options(const struct dict_restore
         return (struct mcomp_dict_options){0};
     uint32_t nodes = mcomp_nodes(restore->part->grid);
     struct mcomp_dict_options options = {.cache = restore->old_regions->dict.cache,
-                                         .nodes = restore->old_count < nodes ? restore->old_count : nodes};
+                                         .nodes = MIN(restore->old_count, nodes)};
     for (uint32_t i = 0; i < restore->old_count; i++)
         options.bytes += restore->old_regions[i].info.bytes;
     if (!options.cache && options.bytes < options.nodes * DICT_BYTES_MIN)
@@ -589,7 +591,7 @@ static enum cli_exit update_cache(const struct cli *cli, struct dict_restore *re
         restore->is_evicted_unknown = true;
     } else if (after != before) {
         code = visit_old_entries(cli, restore, count_if_missing);
-        restore->evicted = restore->evicted < after - before ? restore->evicted : after - before;
+        restore->evicted = MIN(restore->evicted, after - before);
     }
     return code;
 }
@@ -598,7 +600,7 @@ static enum cli_exit update_cache(const struct cli *cli, struct dict_restore *re
 static uint64_t suggest_cache_mib(const struct dict_restore *restore)
 {
     uint64_t old = snapshot_dict_options(restore).bytes, live = restore->live.info.bytes * restore->live.dict.parts;
-    return 2 * (old > live ? old : live) >> 20;
+    return 2 * MAX(old, live) >> 20;
 }
 
 static enum cli_exit report(const struct cli *cli, const struct dict_restore *restore)

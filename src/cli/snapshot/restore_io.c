@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "cli/data/transfer.h"
 #include "cli/output/progress.h"
 #include "mcomp_txn.h"
@@ -28,9 +29,8 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
         live->info = *mcomp_region_info(region);
         if (!is_confirmed) {
             memset(header, 0, sizeof header);
-            status = mcomp_region_read(region, 0, header,
-                                       live->info.bytes < sizeof header ? live->info.bytes : sizeof header,
-                                       cli_timeout_ms(cli), &error);
+            status =
+                mcomp_region_read(region, 0, header, MIN(live->info.bytes, sizeof header), cli_timeout_ms(cli), &error);
         }
         mcomp_region_close(region);
         if (is_confirmed)
@@ -69,7 +69,7 @@ struct cursor {
 static enum mcomp_status read_next_piece(void *self, uint8_t *bytes, size_t *length, struct err *err)
 {
     struct cursor *cursor = self;
-    *length = cursor->left < *length ? (size_t)cursor->left : *length;
+    *length = (size_t)MIN(cursor->left, *length);
     enum mcomp_status status =
         *length ? snapshot_reader_read(cursor->reader, cursor->address, *length, bytes, err) : MCOMP_OK;
     cursor->address += *length;
@@ -167,7 +167,7 @@ enum cli_exit restore_copy_to_region(const struct cli *cli, const struct restore
                       status = MCOMP_OK;
     progress_begin(&progress, "restore", length, cli->err_terminal && piece < length, clock_mono_ns());
     for (; done < length && read_status == MCOMP_OK && status == MCOMP_OK; done += piece) {
-        piece = length - done < piece ? length - done : piece;
+        piece = MIN(length - done, piece);
         read_status = snapshot_reader_read(part->reader, from + done, piece, bytes, &err);
         if (read_status == MCOMP_OK)
             status = write_region_piece(cli, part->grid, region, offset + done, bytes, piece, &error);

@@ -17,6 +17,7 @@
 
 #include "base/clock.h"
 #include "base/name.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/serve/structures.h"
@@ -275,7 +276,7 @@ static enum cli_exit move_data(struct restore *restore, const struct mcomp_regio
     successor.past = (struct snapshot_view){.read = read_successor,
                                             .source = &successor,
                                             .arena = &successor.arena,
-                                            .now_us = clock_utc_ns() / 1000u,
+                                            .now_us = clock_utc_ns() / NS_PER_US,
                                             .err = &successor.err};
     arena_init(&successor.arena);
     code = (restore->is_log ? move_entries : move_jobs)(&successor, target + strlen(restore->prefix));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/snapshot/restore_owners.h"
 
+#include "base/minmax.h"
 #include "cli/file_patterns.h"
 #include "cli/place.h"
 #include "client/regions/directory_access.h"
@@ -48,7 +49,7 @@ static const struct region_entry *find_changed_owner(const struct quota_report *
         const struct region_entry *entry = &directory->entries[i];
         uint64_t end = entry->info.address + entry->info.bytes;
         if (entry->info.address < range.to && range.from < end && is_private(users, entry->info.name) &&
-            !has_same_region(other, entry, end < range.to ? end : range.to))
+            !has_same_region(other, entry, MIN(end, range.to)))
             return entry;
     }
     return NULL;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "base/units.h"
 #include "cli/data/array_region.h"
@@ -275,8 +276,7 @@ static enum cli_exit restore_queue_or_log(const struct cli *cli, const struct re
     if (part->location.address || part->length != ARG_ALL)
         return cli_quit(cli, CLI_USAGE,
                         "a queue or a log can only be restored as a whole: leave out the offset and the length");
-    if (snapshot_reader_read(part->reader, info->address, info->bytes < sizeof bytes ? info->bytes : sizeof bytes,
-                             bytes, &err) != MCOMP_OK)
+    if (snapshot_reader_read(part->reader, info->address, MIN(info->bytes, sizeof bytes), bytes, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     if (info->bytes >= sizeof bytes && dict_exceeds_region(bytes, info->bytes))
         return cli_quit(cli, CLI_FAILED, OVERRUN_IN_SNAPSHOT_FORMAT, info->name);

@@ -7,13 +7,12 @@
 #include <time.h>
 
 #include "base/text.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "config/keepers.h"
 #include "storage/snapshot/chunk.h"
 #include "storage/snapshot/file.h"
-
-#define NS_PER_S UINT64_C(1000000000)
 
 enum mcomp_status snapshot_configure(const struct cli *cli, struct config *config)
 {

@@ -4,12 +4,12 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "config/keepers.h"
 #include "storage/snapshot/file.h"
 
 #define CHECK "snapshots"
-#define DAY_NS 86400e9
 #define SMALL_FILE_BYTES (UINT64_C(1) << 20) /* smaller snapshots gain little from differentials */
 #define SMALL_DAILY_BYTES (UINT64_C(1) << 30)
 #define SHORT_ROUND_NS UINT64_C(2000000000) /* shorter rounds say more about the machine's load than about the grid */
@@ -78,7 +78,7 @@ void snapshot_check_schedule(struct findings *findings, const Mcomp__Snapshot__V
                       units_format_duration(leader->paced_ns, text));
     if (!leader->interval_ns || !leader->newest)
         return;
-    double daily_bytes = (double)leader->newest_bytes * DAY_NS / (double)leader->interval_ns;
+    double daily_bytes = (double)leader->newest_bytes * NS_PER_DAY / (double)leader->interval_ns;
     if (!leader->full_interval_ns && leader->newest_bytes >= SMALL_FILE_BYTES && daily_bytes >= SMALL_DAILY_BYTES)
         findings_addf(findings, MCOMP_NO_NODE, GRADE_HINT, CHECK,
                       "they write %s a day to each disk that keeps them: set snapshot { full_interval = \"1h\" } to "

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/units.h"
 #include "cli/inspect/findings.h"
 #include "core/regions/place.h"
@@ -37,7 +38,7 @@ static bool next_gap(const struct region_directory *directory, uint64_t end, str
     for (size_t i = 0; i < directory->count && gap->to == end; i++) {
         const struct mcomp_region_info *region = &directory->entries[i].info;
         if (region->address > gap->from)
-            gap->to = region->address < end ? region->address : end;
+            gap->to = MIN(region->address, end);
         else if (region->address + region->bytes > gap->from)
             gap->from = region->address + region->bytes;
     }
@@ -131,7 +132,7 @@ static uint32_t find_empty_added_node(struct capacity *capacity)
         const struct region_span area = region_node_area(directory, node);
         if (region_free_bytes(directory, node) < area.to - area.from)
             continue;
-        first = first < node ? first : node;
+        first = MIN(first, node);
         if (capacity->mode == CONFIG_MIGRATION_FULL)
             (void)has_raw_data(capacity, node);
     }

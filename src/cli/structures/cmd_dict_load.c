@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
@@ -83,7 +84,7 @@ static void flush_entries(void *arg)
 /** Reads and sends all entries. On failure, *err describes the problem in line reader->line. */
 static enum mcomp_status load_all(struct loader *loader, struct entry_reader *reader, uint64_t length, struct err *err)
 {
-    uint64_t default_ms = (loader->settings->expire_ns + 999999u) / 1000000u;
+    uint64_t default_ms = (loader->settings->expire_ns + NS_PER_MS - 1) / NS_PER_MS;
     struct mcomp_dict_entry entry;
     struct progress progress;
     bool more = true;

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
@@ -61,7 +63,7 @@ static enum cli_exit run_take(const struct cli *cli, struct mcomp *grid, const v
     const struct settings *settings = opaque;
     const struct mcomp_jobs_options options = {.must_exist = 1};
     const uint64_t wait_ms = args_ceil_ms(settings->wait_ns);
-    const uint64_t until_ns = long_wait_deadline_ns(wait_ms < MCOMP_NO_TIMEOUT ? (uint32_t)wait_ms : MCOMP_NO_TIMEOUT);
+    const uint64_t until_ns = long_wait_deadline_ns((uint32_t)MIN(wait_ms, MCOMP_NO_TIMEOUT));
     struct mcomp_jobs *jobs = NULL;
     struct mcomp_job job = {0};
     struct mcomp_error error;
@@ -154,7 +156,7 @@ static void print_details(void *arg, const struct mcomp_job_info *info)
     if (info->key_bytes)
         print_field("key", info->key, info->key_bytes);
     if (job->state == MCOMP_JOB_DELAYED)
-        printf("due in    %s\n", units_format_duration(job->due_ms * 1000000u, due));
+        printf("due in    %s\n", units_format_duration(job->due_ms * NS_PER_MS, due));
     if (job->state == MCOMP_JOB_FAILED)
         printf("failed    %s\n", job_format_failure_time(info, when));
     if (info->error[0])

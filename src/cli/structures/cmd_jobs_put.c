@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
@@ -295,7 +296,7 @@ static enum cli_exit run_schedule(const struct cli *cli, struct mcomp *grid, con
             cli_message(cli, "%s; trying again", error.text);
         const uint64_t pause_ms = status == MCOMP_OK ? result.next_ms : RETRY_PAUSE_MS;
         if (code == CLI_DONE)
-            (void)poll(NULL, 0, pause_ms < INT_MAX ? (int)pause_ms : INT_MAX);
+            (void)poll(NULL, 0, (int)MIN(pause_ms, INT_MAX));
     }
     mcomp_jobs_close(jobs);
     return code;

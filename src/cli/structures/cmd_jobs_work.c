@@ -16,7 +16,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
+#include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/output/out.h"
 #include "cli/output/output.h"
@@ -28,8 +30,6 @@
 #include "core/regions/format.h"
 
 #define QUEUES_MAX 1024u
-#define NS_PER_S UINT64_C(1000000000)
-#define DAY_NS (86400 * NS_PER_S)
 #define KILL_DELAY_MS 1000u /* Time between SIGTERM and SIGKILL for a command whose grace period is over. */
 /* Time for giving the job back after that, without --timeout. With the default grace, all of it takes under 10 s. */
 #define RETURN_MS 800u
@@ -53,7 +53,7 @@ static const struct work_settings defaults = {.backoff = "1",
                                               .grace_ns = 8 * NS_PER_S,
                                               .lease_ns = 30 * NS_PER_S,
                                               .pause_ns = 10 * NS_PER_S,
-                                              .max_pause_ns = 3600 * NS_PER_S};
+                                              .max_pause_ns = NS_PER_HOUR};
 
 #define TIME_OPTION(option, member, text)              \
     {.name = (option),                                 \
@@ -145,7 +145,7 @@ static void handle_signal(int number)
         mcomp_worker_stop(worker);
     if (number != SIGCHLD && return_timeout_ms != MCOMP_NO_TIMEOUT) {
         const uint64_t left_ms = (uint64_t)mcomp_worker_time_left_ms(worker) + KILL_DELAY_MS + return_timeout_ms;
-        (void)timer_settime(exit_timer, 0, &(struct itimerspec){.it_value = clock_timespec(left_ms * 1000000u)}, NULL);
+        (void)timer_settime(exit_timer, 0, &(struct itimerspec){.it_value = clock_timespec(left_ms * NS_PER_MS)}, NULL);
     }
     (void)!write(wake_fd, &(uint64_t){1}, sizeof(uint64_t));
     errno = saved_errno;
@@ -177,7 +177,7 @@ static uint32_t next_check_ms(const struct work *work)
     const uint32_t left_ms = mcomp_worker_time_left_ms(work->worker);
     if (!lease_renewer_holds(&work->queues[work->queue]->renewer, &work->job))
         return 0;
-    return left_ms < LEASE_CHECK_MS ? left_ms : LEASE_CHECK_MS;
+    return MIN(left_ms, LEASE_CHECK_MS);
 }
 
 /** Copies a piece of the command's standard error to ours. If nobody reads ours, waits until the command must stop, and
@@ -322,8 +322,7 @@ static enum cli_exit run_job(const struct work *work)
 /** Returns the value of --wait for mcomp_worker_take(). */
 static uint32_t idle_limit_ms(const struct work_settings *settings)
 {
-    return args_ceil_ms(settings->wait_ns) < MCOMP_NO_TIMEOUT ? (uint32_t)args_ceil_ms(settings->wait_ns)
-                                                              : MCOMP_NO_TIMEOUT;
+    return (uint32_t)MIN(args_ceil_ms(settings->wait_ns), MCOMP_NO_TIMEOUT);
 }
 
 static enum cli_exit run_jobs(struct work *work)
@@ -433,9 +432,9 @@ static enum cli_exit check_settings(struct work *work)
                         settings->backoff);
     if (settings->max_pause_ns == 0)
         return cli_quit(cli, CLI_USAGE, "--max-pause must be longer than 0; for no pause, use --pause 0");
-    if (settings->lease_ns < NS_PER_S || settings->lease_ns > DAY_NS)
+    if (settings->lease_ns < NS_PER_S || settings->lease_ns > NS_PER_DAY)
         return cli_quit(cli, CLI_USAGE, "--lease must be from 1s to 24h");
-    if (settings->grace_ns > DAY_NS)
+    if (settings->grace_ns > NS_PER_DAY)
         return cli_quit(cli, CLI_USAGE, "--grace must be at most 24h");
     /* 0 is the default. */
     work->options =

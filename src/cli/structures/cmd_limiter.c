@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
@@ -65,7 +66,7 @@ static enum cli_exit print_allowance(const struct cli *cli, const struct mcomp_a
         printf("allowed, %" PRIu32 " left\n", allowance->left);
     else if (!cli->json)
         printf("denied, %" PRIu32 " left, try again in %s\n", allowance->left,
-               units_format_duration(allowance->retry_after_ms * 1000000u, wait));
+               units_format_duration(allowance->retry_after_ms * NS_PER_MS, wait));
     return allowance->allowed ? CLI_DONE : CLI_COMPARE_FAILED;
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "cli/commands.h"
 #include "cli/output/output.h"
@@ -88,7 +89,7 @@ static enum mcomp_status erase_stray_blocks(const struct repair *repair, const s
     enum mcomp_status status = MCOMP_OK;
     for (uint32_t i = 0; i < overrun->dict.used && status == MCOMP_OK; i++) {
         uint64_t from = overrun->region.address + dict_block_offset(&overrun->dict, i), to = from + DICT_BLOCK_BYTES;
-        from = from > old_end ? from : old_end;
+        from = MAX(from, old_end);
         if (repair->is_intact[i] && from < to && !region_find_overlap(directory, from, to, NULL))
             status = mcomp_write(call->grid, from, zeros, to - from, call->timeout_ms, call->error);
     }

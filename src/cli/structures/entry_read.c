@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
 #include "cli/structures/entry_file.h"
 #include "cli/structures/entry_json.h"
@@ -48,9 +49,9 @@ static bool fill_buffer(struct entry_reader *reader)
         got = read(reader->fd, reader->buffer + reader->end, ENTRY_READ_BYTES - reader->end);
     while (got < 0 && errno == EINTR);
     reader->sys_errno = got < 0 ? errno : 0;
-    reader->end += got > 0 ? (size_t)got : 0;
+    reader->end += (size_t)MAX(got, 0);
     reader->buffer[reader->end] = 0;
-    reader->bytes_read += got > 0 ? (uint64_t)got : 0;
+    reader->bytes_read += (uint64_t)MAX(got, 0);
     return got > 0;
 }
 
@@ -181,7 +182,7 @@ static enum mcomp_status read_fields(struct entry_reader *reader, struct row_fie
         reader->bytes = 0;
         reader->line = reader->lines + 1;
         do {
-            size_t index = fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX;
+            size_t index = MIN(fields->count, FIELDS_MAX);
             fields->begin[index] = reader->bytes;
             enum mcomp_status status = read_field(reader, fields, &end, err);
             if (status == MCOMP_OK)
@@ -190,7 +191,7 @@ static enum mcomp_status read_fields(struct entry_reader *reader, struct row_fie
                 return status;
             fields->count++;
         } while (end == reader->separator);
-        fields->begin[fields->count < FIELDS_MAX ? fields->count : FIELDS_MAX] = reader->bytes;
+        fields->begin[MIN(fields->count, FIELDS_MAX)] = reader->bytes;
         reader->lines += end == '\n';
         drop_empty_fields(reader, fields);
     } while (fields->count == 0 && end == '\n');

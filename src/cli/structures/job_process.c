@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
 #include "cli/structures/value.h"
 
@@ -42,7 +43,7 @@ static int create_input(const struct mcomp_value *value, int *fd)
     while (!error && written < bytes) {
         ssize_t count = pwrite(*fd, text + written, bytes - written, (off_t)written);
         error = count < 0 && errno != EINTR ? errno : 0;
-        written += count > 0 ? (size_t)count : 0;
+        written += (size_t)MAX(count, 0);
     }
     free(text);
     return error;
@@ -154,9 +155,8 @@ size_t job_process_read_stderr(struct job_process *process, char *data, size_t c
         close_if_open(&process->stderr_fd);
     if (count <= 0)
         return 0;
-    size_t added = (size_t)count < sizeof process->tail ? (size_t)count : sizeof process->tail;
-    size_t retained =
-        process->tail_bytes < sizeof process->tail - added ? process->tail_bytes : sizeof process->tail - added;
+    size_t added = MIN((size_t)count, sizeof process->tail);
+    size_t retained = MIN(process->tail_bytes, sizeof process->tail - added);
     memmove(process->tail, process->tail + process->tail_bytes - retained, retained);
     memcpy(process->tail + retained, data + (size_t)count - added, added);
     process->tail_bytes = retained + added;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "cli/output/output.h"
 #include "cli/structures/value.h"
 #include "core/regions/format.h"
@@ -64,5 +65,5 @@ json_t *job_json(const struct mcomp_job_info *info)
 
 const char *job_format_failure_time(const struct mcomp_job_info *info, char text[CLOCK_TEXT_BYTES])
 {
-    return info->failed_at_ms ? clock_format_utc(info->failed_at_ms * 1000000u, text) : "unknown";
+    return info->failed_at_ms ? clock_format_utc(info->failed_at_ms * NS_PER_MS, text) : "unknown";
 }

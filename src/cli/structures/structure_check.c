@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/units.h"
 #include "cli/reasons.h"
 #include "cli/inspect/findings.h"
@@ -128,7 +129,7 @@ static enum mcomp_status check_capacity(struct checker *checker, const struct re
         return MCOMP_OK;
     size_t first = find_first_region(directory, entry);
     struct shortage *shortage = &checker->shortage[first];
-    shortage->percent = percent > shortage->percent ? (uint8_t)percent : shortage->percent;
+    shortage->percent = (uint8_t)MAX(percent, shortage->percent);
     shortage->is_queue = structure->kind == STRUCTURE_QUEUE;
     shortage->is_part |= &directory->entries[first] != entry || structure->is_part;
     shortage->has_refused |= has_refused;
@@ -176,7 +177,7 @@ static void add_footprint(struct footprint *footprint, const struct region_entry
     footprint->used_bytes += structure->used_bytes;
     if (region->in_place)
         return;
-    footprint->floor_bytes += structure->floor_bytes < region->bytes ? structure->floor_bytes : region->bytes;
+    footprint->floor_bytes += MIN(structure->floor_bytes, region->bytes);
     footprint->is_older |= structure->floor_bytes == SHRINK_FLOOR_UNKNOWN;
 }
 
@@ -343,7 +344,7 @@ static enum config_migration summarize_growth(const struct process_survey *surve
     enum config_migration mode = CONFIG_MIGRATION_FULL;
     for (uint32_t i = 0; i < survey->nodes; i++) {
         const struct node_growth *growth = &process_survey_get_serving(survey, i)->growth;
-        mode = growth->mode < mode ? growth->mode : mode;
+        mode = MIN(growth->mode, mode);
         *has_any_refused |= growth->problem[0] != 0;
     }
     return mode;

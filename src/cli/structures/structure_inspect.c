@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "cli/structures/structure.h"
 #include "client/regions/full_name.h"
 #include "client/structures/dict_request.h"
@@ -133,7 +134,7 @@ static bool count_log(struct item *item, const uint8_t *header)
     info->entries = next > item->oldest.first ? next - item->oldest.first : 0;
     info->dropped = item->oldest.first - 1;
     info->used_bytes = info->entries ? (uint64_t)(item->dict.used - 1) * DICT_BLOCK_BYTES + newest.end : 0;
-    info->used_bytes = info->used_bytes < info->room_bytes ? info->used_bytes : info->room_bytes;
+    info->used_bytes = MIN(info->used_bytes, info->room_bytes);
     return true;
 }
 

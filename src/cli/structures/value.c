@@ -10,7 +10,9 @@
 
 #include "base/clock.h"
 #include "base/json_check.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "cli/output/output.h"
 
 const char *value_format_real(double real, char text[VALUE_REAL_BYTES])
@@ -35,7 +37,7 @@ char *value_text(const struct mcomp_value *value, size_t *bytes)
         length = asprintf(&text, "%s", value_format_real(value->real, real));
         break;
     case MCOMP_VALUE_LIMIT:
-        length = asprintf(&text, "calls count until %s", clock_format_utc((uint64_t)value->integer * 1000, time));
+        length = asprintf(&text, "calls count until %s", clock_format_utc((uint64_t)value->integer * NS_PER_US, time));
         break;
     default:
         length = (int)value->bytes;
@@ -46,7 +48,7 @@ char *value_text(const struct mcomp_value *value, size_t *bytes)
             memcpy(text, value->data, value->bytes);
         text[length] = 0;
     }
-    *bytes = length < 0 ? 0 : (size_t)length;
+    *bytes = (size_t)MAX(length, 0);
     return length < 0 ? NULL : text;
 }
 

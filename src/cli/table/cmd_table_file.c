@@ -10,6 +10,7 @@
 #include "base/crc32.h"
 #include "base/file_permissions.h"
 #include "base/le.h"
+#include "base/minmax.h"
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
 #include "cli/data/npy_header.h"
@@ -112,7 +113,7 @@ static enum mcomp_status measure_ids(void *arg, struct table_id *ids, size_t cou
     uint32_t characters[TABLE_TEXT_BYTES_MAX];
     for (size_t i = 0; i < count; i++) {
         uint32_t length = decode_text(ids[i], characters);
-        save->characters = length > save->characters ? length : save->characters;
+        save->characters = MAX(length, save->characters);
     }
     return MCOMP_OK;
 }
@@ -127,7 +128,7 @@ static enum mcomp_status write_rows(void *arg, struct table_id *ids, size_t list
         if (crc32_compute(ids[i].data, ids[i].bytes) % SAVE_PASSES == save->pass)
             ids[total++] = ids[i];
     for (size_t first = 0; first < total; first += batch) {
-        size_t count = total - first < batch ? total - first : batch;
+        size_t count = MIN(total - first, batch);
         if (table_gather(save->table, ids + first, count, save->weights, save->found, save->timeout_ms, error) !=
             MCOMP_OK)
             return error->status;
@@ -396,7 +397,7 @@ static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, bo
     struct mcomp_error error;
     struct err err;
     for (uint64_t first = 0; first < total; first += batch) {
-        size_t count = total - first < batch ? total - first : batch;
+        size_t count = MIN(total - first, batch);
         if (convert_batch(load, first, count, &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
         if (load->staging.is_open &&

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
 
 struct ordered_id id_order(const struct table_format *format, struct table_id id)
 {
@@ -16,7 +17,7 @@ int id_compare(struct ordered_id a, struct ordered_id b)
 {
     if (a.key != b.key)
         return a.key < b.key ? -1 : 1;
-    const int order = memcmp(a.id.data, b.id.data, a.id.bytes < b.id.bytes ? a.id.bytes : b.id.bytes);
+    const int order = memcmp(a.id.data, b.id.data, MIN(a.id.bytes, b.id.bytes));
     return order ? order : (int)a.id.bytes - (int)b.id.bytes;
 }
 

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "client/table/table.h"
 #include "core/regions/format.h"
@@ -137,7 +138,7 @@ static enum mcomp_status visit_live_rows(void *arg, struct table_id *ids, size_t
     const struct table_rows *rows = scan->rows;
     uint8_t found[BATCH_ROWS_MAX];
     for (size_t length; count > 0; ids += length, count -= length) {
-        length = count < scan->batch ? count : scan->batch;
+        length = MIN(count, scan->batch);
         if (scan->weights &&
             table_gather(rows->live, ids, length, scan->weights, found, rows->timeout_ms, error) != MCOMP_OK)
             return error->status;
@@ -154,7 +155,7 @@ enum mcomp_status table_rows_visit(const struct table_rows *rows, bool needs_wei
     if (rows->stored)
         return stored_table_visit(rows->stored, (struct hash_range){0, UINT32_MAX}, needs_weights, visit, arg, err);
     const size_t fitting = BATCH_BYTES / sizeof(float) / rows->format.width;
-    struct live_scan scan = {rows, visit, arg, fitting < BATCH_ROWS_MAX ? fitting : BATCH_ROWS_MAX, NULL};
+    struct live_scan scan = {rows, visit, arg, MIN(fitting, BATCH_ROWS_MAX), NULL};
     struct mcomp_error error;
     if (needs_weights && !(scan.weights = malloc(BATCH_BYTES)))
         return report_no_memory(err);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "cli/web/regions.h"
 #include "storage/snapshot/file.h"
@@ -40,9 +41,9 @@ static void count_in_regions(struct changed_regions *regions, uint64_t from, uin
         regions->at++;
     for (size_t i = regions->at; i < regions->count && regions->region[i].from < to; i++) {
         struct changed_region *region = &regions->region[i];
-        uint64_t first = from > region->from ? from : region->from, end = to < region->to ? to : region->to;
+        uint64_t first = MAX(from, region->from), end = MIN(to, region->to);
         uint64_t page = first / CHANGES_PAGE_BYTES, end_page = (end - 1) / CHANGES_PAGE_BYTES + 1;
-        page = page > region->next_page ? page : region->next_page;
+        page = MAX(page, region->next_page);
         region->bytes += end - first;
         region->pages += end_page > page ? end_page - page : 0;
         region->next_page = end_page;
@@ -60,8 +61,8 @@ static uint64_t count_unnamed(const struct changes *changes, uint64_t from, uint
     while (from < to && (a < a_end || b < b_end)) {
         const struct changed_region *next = b == b_end || (a < a_end && a->from < b->from) ? a++ : b++;
         if (next->from > from)
-            unnamed += (next->from < to ? next->from : to) - from;
-        from = next->to > from ? next->to : from;
+            unnamed += MIN(next->from, to) - from;
+        from = MAX(next->to, from);
     }
     return unnamed + (from < to ? to - from : 0);
 }
@@ -138,7 +139,7 @@ static enum mcomp_status read_region(const struct past_state *moment, const stru
 {
     struct mcomp_error error;
     const uint64_t left = region_length(region) > offset ? region_length(region) - offset : 0;
-    const uint64_t stored = left < bytes ? left : bytes;
+    const uint64_t stored = MIN(left, bytes);
     memset(to + stored, 0, bytes - stored);
     if (stored && mcomp_read(moment->grid, region->from + offset, to, stored, TIMEOUT_MS, &error) != MCOMP_OK)
         return err_set(err, error.status, "%s", error.text);
@@ -150,7 +151,7 @@ enum mcomp_status changes_visit_region(const struct past_state_pair *moments, co
                                        struct err *err)
 {
     const uint64_t base = (after ? after : before)->from;
-    const uint64_t length = region_length(before) > region_length(after) ? region_length(before) : region_length(after);
+    const uint64_t length = MAX(region_length(before), region_length(after));
     uint8_t *old = malloc(2 * BLOCK_BYTES);
     size_t hint = 0;
     if (!old)
@@ -164,13 +165,13 @@ enum mcomp_status changes_visit_region(const struct past_state_pair *moments, co
         if (offset >= length)
             break;
         bytes = BLOCK_BYTES - (base + offset) % CHANGES_PAGE_BYTES;
-        bytes = bytes < length - offset ? bytes : length - offset;
+        bytes = MIN(bytes, length - offset);
         code = read_region(moments->from, before, offset, bytes, old, err);
         if (code == MCOMP_OK)
             code = read_region(moments->to, after, offset, bytes, old + BLOCK_BYTES, err);
         for (uint64_t at = 0, part; at < bytes && goes_on && code == MCOMP_OK; at += part) {
             part = CHANGES_PAGE_BYTES - (base + offset + at) % CHANGES_PAGE_BYTES;
-            part = part < bytes - at ? part : bytes - at;
+            part = MIN(part, bytes - at);
             if (memcmp(old + at, old + BLOCK_BYTES + at, part) != 0)
                 goes_on = visit(arg, offset + at, old + at, old + BLOCK_BYTES + at, part);
         }
@@ -391,7 +392,7 @@ static json_t *region_to_json(const struct changed_region *region, const char *s
                               const struct changed_region *baseline)
 {
     const struct changed_region *other = region->namesake;
-    const uint64_t length = region_length(other) > region_length(region) ? region_length(other) : region_length(region);
+    const uint64_t length = MAX(region_length(other), region_length(region));
     const uint64_t pages = (region->from + length - 1) / CHANGES_PAGE_BYTES - region->from / CHANGES_PAGE_BYTES + 1;
     return json_pack("{s:s, s:s, s:I, s:I, s:I, s:I}", "name", NAME_SHOWN(region->name), "state", state, "bytes",
                      (json_int_t)region->bytes, "pages", (json_int_t)region->pages, "all_pages", (json_int_t)pages,

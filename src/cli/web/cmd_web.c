@@ -2,6 +2,7 @@
 /** The `mcomp web` command, which shows the grid in a browser. */
 #include "base/clock.h"
 #include "base/crc32c.h"
+#include "base/time_units.h"
 #include "cli/web/cmd_web.h"
 
 #include <poll.h>
@@ -101,7 +102,7 @@ static bool is_regular_file(const char *path)
 static enum mcomp_status check_dates(const char *path, struct err *err)
 {
     struct certificate_info info;
-    int64_t now_s = (int64_t)(clock_utc_ns() / 1000000000u);
+    int64_t now_s = (int64_t)(clock_utc_ns() / NS_PER_S);
     enum mcomp_status code = certificate_inspect(path, path, "", &info, err);
     if (code == MCOMP_OK && (now_s < info.not_before_s || now_s > info.identity.not_after_s))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "%s has expired, or is not valid yet", path);

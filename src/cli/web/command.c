@@ -12,6 +12,8 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 
 #define READ_BYTES 65536u
 
@@ -118,7 +120,7 @@ static enum mcomp_status collect_output(const struct command *command, size_t ma
         uint64_t now_ns = clock_mono_ns();
         if (now_ns >= until_ns)
             return err_set(err, MCOMP_DEADLINE_EXCEEDED, "the grid did not answer in time");
-        if (poll(fds, 2, (int)((until_ns - now_ns) / 1000000 + 1)) <= 0)
+        if (poll(fds, 2, (int)((until_ns - now_ns) / NS_PER_MS + 1)) <= 0)
             continue;
         if (fds[1].revents && !read_stderr(fds[1].fd, output))
             fds[1].fd = -1;
@@ -129,7 +131,7 @@ static enum mcomp_status collect_output(const struct command *command, size_t ma
         ssize_t n = read(fds[0].fd, output->text + output->bytes, READ_BYTES);
         if (n == 0 || (n < 0 && errno != EINTR))
             fds[0].fd = -1;
-        output->bytes += n > 0 ? (size_t)n : 0;
+        output->bytes += (size_t)MAX(n, 0);
         output->text[output->bytes] = '\0';
         output->is_truncated = output->bytes > max_bytes;
         if (output->is_truncated)
@@ -146,7 +148,7 @@ enum mcomp_status command_run(const struct command_line *command_line, size_t ma
     enum mcomp_status code = command_start(&command, command_line, err);
     if (code != MCOMP_OK)
         return code;
-    code = collect_output(&command, max_bytes, clock_mono_ns() + (uint64_t)timeout_ms * 1000000, output, err);
+    code = collect_output(&command, max_bytes, clock_mono_ns() + (uint64_t)timeout_ms * NS_PER_MS, output, err);
     output->exit_code = command_wait(&command, code != MCOMP_OK || output->is_truncated);
     size_t end = strlen(output->problem);
     if (end && output->problem[end - 1] == '\n')

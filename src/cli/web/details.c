@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "cli/web/contents/values.h"
 
@@ -18,7 +19,7 @@
 static void format_hex(const uint8_t *bytes, size_t count, char text[2 * RANGE_BYTES + 1])
 {
     const bool is_zero = bytes[0] == 0 && memcmp(bytes, bytes + 1, count - 1) == 0;
-    count = is_zero ? 0 : count < RANGE_BYTES ? count : RANGE_BYTES;
+    count = is_zero ? 0 : MIN(count, RANGE_BYTES);
     text[0] = '\0';
     for (size_t i = 0; i < count; i++)
         snprintf(text + 2 * i, 3, "%02x", bytes[i]);

@@ -6,12 +6,13 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 
 #define POINTS_MAX 360u
 #define STARTUP_NS UINT64_C(120000000000) /* Time for a grid that is started together with `mcomp web` to come up. */
-#define NS_PER_MS 1000000u
-#define START_GAP_MS 10000u /* Nodes that start within this interval share an event. */
+#define START_GAP_MS 10000u               /* Nodes that start within this interval share an event. */
 
 void history_open(struct history *history)
 {
@@ -25,7 +26,7 @@ void history_close(struct history *history)
 
 static uint32_t slot_number(uint64_t now_ns)
 {
-    return (uint32_t)(now_ns / 1000000000u / HISTORY_SLOT_S);
+    return (uint32_t)(now_ns / NS_PER_S / HISTORY_SLOT_S);
 }
 
 static void add_event_locked(struct history *history, const char *text, bool is_outage, uint64_t now_ns)
@@ -130,7 +131,7 @@ static bool update_server_locked(struct history *history, size_t node, const jso
 /** Records failovers, and starts at the time that the uptime gives. They may predate `mcomp web`. */
 static void add_server_events_locked(struct history *history, const json_t *nodes, uint64_t now_ns)
 {
-    const size_t count = json_array_size(nodes) < GRID_NODES_MAX ? json_array_size(nodes) : GRID_NODES_MAX;
+    const size_t count = MIN(json_array_size(nodes), GRID_NODES_MAX);
     bool has_started[GRID_NODES_MAX];
     char text[HISTORY_TEXT_BYTES];
     for (size_t node = 0; node < count; node++)
@@ -202,8 +203,7 @@ static json_t *mean_locked(const struct history *history, uint32_t newest, uint3
 
 json_t *history_json(struct history *history, uint32_t seconds)
 {
-    uint32_t slots = (seconds < HISTORY_SECONDS ? seconds : HISTORY_SECONDS) / HISTORY_SLOT_S,
-             step = slots / (POINTS_MAX + 1) + 1;
+    uint32_t slots = MIN(seconds, HISTORY_SECONDS) / HISTORY_SLOT_S, step = slots / (POINTS_MAX + 1) + 1;
     json_t *activity = json_array(), *events = json_array();
     pthread_mutex_lock(&history->lock);
     uint64_t now_ns = clock_mono_ns();

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/output/output.h"
 #include "cli/snapshot/past_time.h"
@@ -51,7 +52,7 @@ enum mcomp_status input_parse_time(struct mcomp *grid UNUSED, const struct web_q
         }
     }
     const enum mcomp_status status = past_time_parse(text, now_ns, &utc_ns, err);
-    const uint64_t utc_ms = utc_ns / 1000000;
+    const uint64_t utc_ms = utc_ns / NS_PER_MS;
     *json = result_json(status, (double)utc_ms, err);
     return MCOMP_OK;
 }

@@ -7,6 +7,7 @@
 
 #include <jansson.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "base/text.h"
 #include "cli/web/regions.h"
@@ -42,8 +43,8 @@ static json_t *lock_json(struct mcomp *grid, const struct mcomp_region_info *reg
     return json_pack("{s:s, s:b, s:I, s:I, s:I, s:o, s:o}", "name", NAME_SHOWN(region->name), "shared", state.shared,
                      "total", (json_int_t)state.holders, "waiting", (json_int_t)state.waiting, "unclaimed",
                      (json_int_t)state.unclaimed, "holders",
-                     holders_json(holders, state.holders < HOLDERS_MAX ? state.holders : HOLDERS_MAX, "held_ms"),
-                     "waiters", holders_json(waiters, found.waiter_count, "waited_ms"));
+                     holders_json(holders, MIN(state.holders, HOLDERS_MAX), "held_ms"), "waiters",
+                     holders_json(waiters, found.waiter_count, "waited_ms"));
 }
 
 /** response_cache_get() callback: lists the grid's named locks. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "core/regions/format.h"
 
 #define RUNS_MAX 512u
@@ -91,8 +92,7 @@ static void shade_changes(const struct tile_cache *tiles, const struct changes *
         const struct tile_run *run = &query->run[i];
         uint64_t base = run->node * tiles->segment_bytes, at = run->first * TILE_CELLS * query->cell_bytes;
         for (uint64_t n = 0; n < run->count * TILE_CELLS; n++, at += query->cell_bytes) {
-            uint64_t end =
-                at + query->cell_bytes < tiles->segment_bytes ? at + query->cell_bytes : tiles->segment_bytes;
+            uint64_t end = MIN(at + query->cell_bytes, tiles->segment_bytes);
             *shades++ = at < end ? tile_shade_changed(changes_count_pages(changes, base + at, base + end, &hint),
                                                       query->cell_bytes)
                                  : TILE_OUTSIDE;
@@ -159,8 +159,8 @@ static enum mcomp_status read_regions_in_page(struct page_reader *reader, uint64
     memset(page, 0, MCOMP_PAGE_BYTES);
     for (size_t i = 0; i < reader->regions && i < REGION_SLOTS_MAX; i++) {
         const struct mcomp_region_info *region = &reader->region[i];
-        uint64_t from = region->address > address ? region->address : address, end = region->address + region->bytes;
-        end = end < address + MCOMP_PAGE_BYTES ? end : address + MCOMP_PAGE_BYTES;
+        uint64_t from = MAX(region->address, address), end = region->address + region->bytes;
+        end = MIN(end, address + MCOMP_PAGE_BYTES);
         if (from < end &&
             (code = mcomp_read(reader->grid, from, page + (from - address), end - from, TIMEOUT_MS, NULL)) != MCOMP_OK)
             break;
@@ -215,7 +215,7 @@ enum mcomp_status memory_get_bytes(struct mcomp *grid, const char *pages, struct
                            MEMORY_PAGES_MAX);
         }
         for (uint64_t part; count; first += part, count -= part) {
-            part = node_pages - first % node_pages < count ? node_pages - first % node_pages : count;
+            part = MIN(node_pages - first % node_pages, count);
             read_pages(&reader, first, part, (uint32_t)(first / node_pages),
                        (uint8_t *)response->text + response->bytes);
             response->bytes += part * (1 + MCOMP_PAGE_BYTES);

@@ -10,6 +10,8 @@
 
 #include <jansson.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "cli/data/temp_file.h"
 #include "base/clock.h"
 #include "base/limits.h"
@@ -24,7 +26,7 @@ static enum mcomp_status read_ready_line(const struct command *command, char lin
     size_t used = 0;
     while (used < LINE_BYTES - 1 && (now_ns = clock_mono_ns()) < until_ns) {
         struct pollfd fds = {.fd = command->out, .events = POLLIN};
-        if (poll(&fds, 1, (int)((until_ns - now_ns) / 1000000 + 1)) <= 0)
+        if (poll(&fds, 1, (int)((until_ns - now_ns) / NS_PER_MS + 1)) <= 0)
             continue;
         ssize_t n = read(command->out, line + used, LINE_BYTES - 1 - used);
         if (n <= 0)
@@ -37,7 +39,7 @@ static enum mcomp_status read_ready_line(const struct command *command, char lin
     if (clock_mono_ns() >= until_ns)
         return err_set(err, MCOMP_DEADLINE_EXCEEDED, "the snapshot did not come within 10 minutes");
     ssize_t n = read(command->err, line, LINE_BYTES - 1);
-    line[n > 0 ? n : 0] = '\0';
+    line[MAX(n, 0)] = '\0';
     line[strcspn(line, "\n")] = '\0';
     return err_set(err, MCOMP_UNAVAILABLE, "%s", line[0] ? line : "mcomp serve exited without a message");
 }

@@ -8,6 +8,7 @@
 
 #include <jansson.h>
 
+#include "base/minmax.h"
 #include "cli/array/element.h"
 #include "cli/data/npy_header.h"
 #include "cli/data/quota_output.h"
@@ -35,7 +36,7 @@ enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info 
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
         code = mcomp_region_list(grid, *list, capacity, &total, TIMEOUT_MS, &error);
     }
-    *count = total < capacity ? total : capacity; /* regions may have been created between the two calls */
+    *count = MIN(total, capacity); /* regions may have been created between the two calls */
     if (code == MCOMP_OK) {
         region_learn_names(grid, *list, *count, TIMEOUT_MS);
         return code;
@@ -142,8 +143,8 @@ static enum mcomp_status count_written(struct mcomp *grid, uint64_t from, uint64
     while (from < end) {
         struct mcomp_map_cell cell;
         uint64_t length = node_bytes - from % node_bytes;
-        length = length < end - from ? length : end - from;
-        length = length < MAP_REQUEST_BYTES_MAX ? length : MAP_REQUEST_BYTES_MAX;
+        length = MIN(length, end - from);
+        length = MIN(length, MAP_REQUEST_BYTES_MAX);
         if (mcomp_map(grid, from, length, length, since_round, &cell, NULL, TIMEOUT_MS, &error) != MCOMP_OK)
             return err_set(err, error.status, "%s", error.text);
         *pages += cell.pages_changed;

@@ -6,7 +6,9 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 
 #define COST_FACTOR 20u /* a response is cached for this multiple of its build time, to limit the load on the nodes */
 #define LIFETIME_MAX_NS UINT64_C(10000000000)
@@ -86,11 +88,10 @@ static struct response_cache_entry *find_entry(struct response_cache *responses,
 static bool is_fresh(const struct response_cache *responses, const struct response_cache_entry *entry, uint64_t now_ns,
                      uint32_t cache_ms)
 {
-    uint64_t backoff_ns =
-        entry->duration_ns * COST_FACTOR < LIFETIME_MAX_NS ? entry->duration_ns * COST_FACTOR : LIFETIME_MAX_NS;
-    uint64_t fresh_ns = (uint64_t)cache_ms * 1000000;
+    uint64_t backoff_ns = MIN(entry->duration_ns * COST_FACTOR, LIFETIME_MAX_NS);
+    uint64_t fresh_ns = (uint64_t)cache_ms * NS_PER_MS;
     bool is_complete = entry->response.code == 200 && !entry->response.warning[0];
-    uint64_t lifetime_ns = !is_complete ? ERROR_NS : backoff_ns > fresh_ns ? backoff_ns : fresh_ns;
+    uint64_t lifetime_ns = !is_complete ? ERROR_NS : MAX(backoff_ns, fresh_ns);
     return entry->built_ns && entry->generation == responses->generation && now_ns < entry->built_ns + lifetime_ns;
 }
 

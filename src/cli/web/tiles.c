@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "base/parallel.h"
 #include "core/regions/format.h"
 
@@ -131,19 +132,17 @@ static enum mcomp_status fetch_tile_run(struct node_fetch *fetch, unsigned first
     enum mcomp_status code = cell ? MCOMP_OK : MCOMP_RESOURCE_EXHAUSTED;
     /* with large cells, one tile needs several requests */
     for (uint32_t i = 0, n; code == MCOMP_OK && i < cells; i += n) {
-        n = cells - i < max ? cells - i : max;
-        uint64_t from = i * key->cell_bytes,
-                 part = n * key->cell_bytes < length - from ? n * key->cell_bytes : length - from;
+        n = MIN(cells - i, max);
+        uint64_t from = i * key->cell_bytes, part = MIN(n * key->cell_bytes, length - from);
         uint64_t start_ns = clock_mono_ns();
         code = mcomp_map(tiles->grid, fetch->node * tiles->segment_bytes + at + from, part, key->cell_bytes,
                          key->since_round, cell + i, &now_s, TIMEOUT_MS, NULL);
         uint64_t duration_ns = clock_mono_ns() - start_ns;
-        fetch->cost_ns += duration_ns < REQUEST_MAX_NS ? duration_ns : REQUEST_MAX_NS;
+        fetch->cost_ns += MIN(duration_ns, REQUEST_MAX_NS);
     }
     for (unsigned i = 0; code == MCOMP_OK && i < count; i++) {
         uint32_t from = i * TILE_CELLS;
-        update_tile(fetch->tile[first + i], cell + from, cells - from < TILE_CELLS ? cells - from : TILE_CELLS, now_s,
-                    clock_mono_ns());
+        update_tile(fetch->tile[first + i], cell + from, MIN(cells - from, TILE_CELLS), now_s, clock_mono_ns());
     }
     free(cell);
     return code;
@@ -233,7 +232,7 @@ static void refresh_regions(struct tile_cache *tiles)
     if (list && mcomp_region_list(tiles->grid, list, REGION_SLOTS_MAX, &count, TIMEOUT_MS, NULL) == MCOMP_OK) {
         free(tiles->region);
         tiles->region = list;
-        tiles->regions = count < REGION_SLOTS_MAX ? count : REGION_SLOTS_MAX;
+        tiles->regions = MIN(count, REGION_SLOTS_MAX);
     } else {
         free(list);
     }
@@ -250,19 +249,19 @@ static enum mcomp_status fetch_region_cells(struct tile_cache *tiles, struct til
                    tile_at = node_at + tile->key.number * TILE_CELLS * size;
     const uint64_t max = size < MAP_REQUEST_BYTES_MAX ? MAP_REQUEST_BYTES_MAX / size : 1;
     uint64_t end = (region->address + region->bytes + TILES_PAGE_BYTES - 1) / TILES_PAGE_BYTES * TILES_PAGE_BYTES;
-    end = end < node_at + tiles->segment_bytes ? end : node_at + tiles->segment_bytes;
+    end = MIN(end, node_at + tiles->segment_bytes);
     uint64_t first = region->address > tile_at ? (region->address - tile_at + size - 1) / size : 0,
              limit = end > tile_at ? (end - tile_at) / size : 0;
-    limit = limit < TILE_CELLS ? limit : TILE_CELLS;
+    limit = MIN(limit, TILE_CELLS);
     struct mcomp_map_cell cells[TILE_CELLS];
     enum mcomp_status code = MCOMP_OK;
     for (uint64_t count; code == MCOMP_OK && first < limit; first += count) {
         uint64_t start_ns = clock_mono_ns();
-        count = limit - first < max ? limit - first : max;
+        count = MIN(limit - first, max);
         code = mcomp_map(tiles->grid, tile_at + first * size, count * size, size, tile->key.since_round, cells,
                          &tile->now_s, TIMEOUT_MS, NULL);
         uint64_t duration_ns = clock_mono_ns() - start_ns;
-        *cost_ns += duration_ns < REQUEST_MAX_NS ? duration_ns : REQUEST_MAX_NS;
+        *cost_ns += MIN(duration_ns, REQUEST_MAX_NS);
         for (uint32_t i = (uint32_t)first; code == MCOMP_OK && i < first + count; i++) {
             update_cell(tile, i, &cells[i - first],
                         tile->partial_ns && tile->is_readable[i] ? (float)(start_ns - tile->partial_ns) / 1e9f : 0);
@@ -293,15 +292,14 @@ static void refresh_partial_tiles(struct tile_cache *tiles, struct tile **tile, 
         tile[i]->partial_ns = clock_mono_ns();
     }
     if (is_due)
-        tiles->next_partial_ns =
-            clock_mono_ns() + (COST_FACTOR * cost_ns > FRESH_NS ? COST_FACTOR * cost_ns : FRESH_NS);
+        tiles->next_partial_ns = clock_mono_ns() + MAX(COST_FACTOR * cost_ns, FRESH_NS);
 }
 
 /* ---- colours ---- */
 
 static uint8_t fraction_to_shade(double share)
 {
-    return (uint8_t)lround(TILE_SHADE_MAX * (share < 0 ? 0 : share > 1 ? 1 : share));
+    return (uint8_t)lround(TILE_SHADE_MAX * MAX(0, MIN(1, share)));
 }
 
 uint8_t tile_shade_changed(uint64_t pages, uint64_t cell_bytes)

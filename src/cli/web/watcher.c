@@ -13,6 +13,8 @@
 #include <jansson.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 
 #define RESTART_MS 2000 /* delay before restarting `mcomp top` */
 
@@ -127,7 +129,7 @@ static void *watcher_main(void *arg)
 
 char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
 {
-    uint64_t until_ns = clock_mono_ns() + (uint64_t)wait_ms * 1000000;
+    uint64_t until_ns = clock_mono_ns() + (uint64_t)wait_ms * NS_PER_MS;
     char *text = NULL;
     size_t bytes;
     FILE *out = open_memstream(&text, &bytes);
@@ -140,7 +142,7 @@ char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
         is_in_time = clock_cond_wait(&watcher->updated, &watcher->lock, until_ns);
     json_t *problem = json_string(watcher->problem);
     fprintf(out, "{\"next\":%" PRIu64 ",\"now_ms\":%" PRIu64 ",\"age_ms\":%" PRIu64 ",\"problem\":", watcher->next,
-            clock_utc_ns() / 1000000, (clock_mono_ns() - watcher->newest_ns) / 1000000);
+            clock_utc_ns() / NS_PER_MS, (clock_mono_ns() - watcher->newest_ns) / NS_PER_MS);
     if (problem)
         json_dumpf(problem, out, JSON_ENCODE_ANY);
     else
@@ -149,7 +151,7 @@ char *watcher_poll(struct watcher *watcher, uint64_t from, uint32_t wait_ms)
     fputs(",\"view\":", out);
     json_dumpf(watcher->view ? watcher->view : json_null(), out, JSON_COMPACT | JSON_ENCODE_ANY);
     fputs(",\"seconds\":[", out);
-    for (uint64_t n = from > watcher->first ? from : watcher->first; n < watcher->next; n++) {
+    for (uint64_t n = MAX(from, watcher->first); n < watcher->next; n++) {
         fputs(watcher->line[n % WATCHER_LINES], out);
         fputs(n + 1 < watcher->next ? "," : "", out);
     }

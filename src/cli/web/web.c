@@ -17,6 +17,7 @@
 
 #include "base/random.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "cli/web/access.h"
 #include "cli/web/contents/arrays.h"
@@ -316,7 +317,8 @@ static struct web_response get_journal_start(void *arg)
     struct err err;
     if (options->find_journal_start(options->journal_arg, &start_ns, &err) != MCOMP_OK)
         return response_from_error(MHD_HTTP_BAD_GATEWAY, err.text);
-    return response_from_json(MHD_HTTP_OK, json_pack("{s:I}", "start_ms", (json_int_t)((start_ns + 999999) / 1000000)));
+    return response_from_json(MHD_HTTP_OK,
+                              json_pack("{s:I}", "start_ms", (json_int_t)((start_ns + NS_PER_MS - 1) / NS_PER_MS)));
 }
 
 static enum MHD_Result handle_history(struct web *web, struct MHD_Connection *connection)

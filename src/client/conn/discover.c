@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "client/conn/identify.h"
 #include "client/conn/locator.h"
 #include "client/conn/route.h"
@@ -56,7 +57,7 @@ static void parse_address(struct config_endpoint *endpoint, const char *text)
 static enum mcomp_status handle_hello(struct discovery *discovery, uint32_t number,
                                       const Mcomp__V1__HelloResult *result, struct err *err)
 {
-    uint32_t count = result->node_count > result->nodes ? result->node_count : result->nodes;
+    uint32_t count = MAX(result->node_count, result->nodes);
     if (result->nodes != 0 && result->node_count != 0 && result->node >= count)
         return err_set(err, MCOMP_UNAVAILABLE, "it is node %" PRIu32 ", which has not joined the grid yet",
                        result->node);

@@ -3,6 +3,7 @@
 
 #include <poll.h>
 
+#include "base/time_units.h"
 #include "client/conn/connect.h"
 #include "client/conn/receive.h"
 #include "client/conn/send.h"
@@ -74,7 +75,7 @@ static uint64_t switch_deadline_ns(const struct conn *conn)
     if (!conn_expects_switch(conn))
         return 0;
     /* counted from the old connection's last use, since an idle one may have had the notice for hours */
-    return conn->touched_ns + (uint64_t)conn->queue->grid->connect_timeout_ms * SWITCH_TIMEOUTS * 1000000u;
+    return conn->touched_ns + (uint64_t)conn->queue->grid->connect_timeout_ms * SWITCH_TIMEOUTS * NS_PER_MS;
 }
 
 static void start_probe(struct conn *conn)

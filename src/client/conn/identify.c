@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "client/conn/route.h"
 #include "config/endpoint.h"
 #include "net/link/blocking.h"
@@ -19,7 +20,7 @@ static struct blocking_limit step_limit(const struct identify_query *query)
     uint64_t ms = query->timeout_ms ? query->timeout_ms : query->grid->connect_timeout_ms;
     if (query->grid->discovery && query->grid->timeout_ms / 2 < ms)
         ms = query->grid->timeout_ms / 2;
-    return (struct blocking_limit){clock_mono_ns() + ms * 1000000u, query->cancel_fd};
+    return (struct blocking_limit){clock_mono_ns() + ms * NS_PER_MS, query->cancel_fd};
 }
 
 /** Sends the query to one socket address. Returns the response, which the caller frees, or NULL. */

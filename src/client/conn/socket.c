@@ -5,6 +5,8 @@
 #include <unistd.h>
 
 #include "base/keep_alive.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/unix_socket.h"
 
 #define KEEPALIVE_S 60 /* a node that acknowledges nothing for this long is considered unreachable */
@@ -68,8 +70,8 @@ int socket_connect_error(const struct channel *socket)
 
 bool socket_enable_blocking(const struct channel *socket, uint64_t max_ns)
 {
-    const struct timeval limit = {.tv_sec = (time_t)(max_ns / 1000000000u),
-                                  .tv_usec = (suseconds_t)(max_ns % 1000000000u / 1000u)};
+    const struct timeval limit = {.tv_sec = (time_t)(max_ns / NS_PER_S),
+                                  .tv_usec = (suseconds_t)(max_ns % NS_PER_S / NS_PER_US)};
     return setsockopt(socket->fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) == 0 &&
            fcntl(socket->fd, F_SETFL, fcntl(socket->fd, F_GETFL) & ~O_NONBLOCK) == 0;
 }
@@ -102,7 +104,7 @@ ssize_t socket_receive_parts(struct channel *socket, const struct iovec *iov, si
             return n;
         if (n == 0 || (n < 0 && errno != EAGAIN))
             socket->more = true; /* TLS has seen EOF or an error, which polling the socket may never report */
-        got += n > 0 ? (size_t)n : 0;
+        got += (size_t)MAX(n, 0);
         if (n < (ssize_t)iov[i].iov_len)
             break; /* the next call reports any EOF again */
     }

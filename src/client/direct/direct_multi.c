@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/direct/direct_multi.h"
 
+#include "base/minmax.h"
 #include "client/direct/direct_read.h"
 
 /* attempts under concurrent writes, before falling back to the server, which makes writers wait */
@@ -36,8 +37,7 @@ static bool collect_ranges(struct range_group *group, const struct mcomp *grid, 
             return group->count > 0;
         left -= range->length;
         __builtin_prefetch(group->reader->bytes + offset);
-        __builtin_prefetch(group->reader->bytes + offset +
-                           (range->length < CACHE_LINE_BYTES ? range->length : CACHE_LINE_BYTES) - 1);
+        __builtin_prefetch(group->reader->bytes + offset + MIN(range->length, CACHE_LINE_BYTES) - 1);
         group->entries[group->count++] = (struct group_entry){range, READER_UNSEEN};
     }
     return true;

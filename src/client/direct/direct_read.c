@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "mcomp_look.h"
 
 #define SHORT_TRIES 200 /* attempts under concurrent writes; together they cost a tenth of a request to the server */
@@ -171,7 +172,7 @@ bool direct_read_with_retries(struct mcomp *grid, uint64_t address, void *buffer
     if (reader == &reader_none || length > grid->segment.bytes - offset)
         return false;
     for (uint64_t done = 0, part; done < length; done += part) {
-        part = length - done < max_atomic ? length - done : max_atomic;
+        part = MIN(length - done, max_atomic);
         if (!read_atomically(reader, offset + done, (uint8_t *)buffer + done, part)) {
             direct_reads_revalidate(grid, node);
             return false;

@@ -9,6 +9,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
 #include "client/call.h"
 #include "client/locks/by_name.h"
@@ -292,7 +293,7 @@ static bool handle_holders(const struct query *query, const Mcomp__V1__Response 
         text_show(holder->name, sizeof holder->name, from->holders[i]->name, strlen(from->holders[i]->name));
         text_show(holder->user, sizeof holder->user, from->holders[i]->user, strlen(from->holders[i]->user));
     }
-    to->waiter_count = from->n_waiters < to->waiter_capacity ? from->n_waiters : to->waiter_capacity;
+    to->waiter_count = MIN(from->n_waiters, to->waiter_capacity);
     for (size_t i = 0; i < to->waiter_count; i++) {
         struct mcomp_lock_holder *waiter = &to->waiters[i];
         *waiter = (struct mcomp_lock_holder){.held_ms = from->waiters[i]->waited_ms};
@@ -307,7 +308,7 @@ enum mcomp_status lock_query_holders(struct mcomp *grid, Mcomp__V1__Holders *req
 {
     request->seen = seen;
     request->with_waiters = holders->waiter_capacity > 0;
-    request->wait_ms = wait_ms < WATCH_MS_MAX ? wait_ms : WATCH_MS_MAX;
+    request->wait_ms = MIN(wait_ms, WATCH_MS_MAX);
     return call_node(grid, WIRE_OP_HOLDERS, split_node(&grid->segment, request->address), request, handle_holders,
                      holders, grid->timeout_ms + request->wait_ms, error);
 }

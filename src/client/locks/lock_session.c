@@ -8,6 +8,8 @@
 #include <unistd.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "client/conn/send.h"
 #include "client/locks/by_name.h"
 #include "client/op.h"
@@ -156,7 +158,7 @@ static void set_expiry(struct node_locks *node_state, uint64_t expiry_ns)
 /** Records the lease length that the node may apply from now on. */
 static void set_lease(struct node_locks *node_state, uint32_t lease_ms)
 {
-    uint64_t now_ns = clock_mono_ns(), lease_ns = lease_ms * UINT64_C(1000000);
+    uint64_t now_ns = clock_mono_ns(), lease_ns = lease_ms * NS_PER_MS;
     node_state->lease_ms = lease_ms;
     node_state->renew_ns = earlier(node_state->renew_ns, now_ns + lease_ns / RENEWALS);
     if (now_ns + lease_ns < node_state->expiry_ns)
@@ -168,7 +170,7 @@ static void set_lease(struct node_locks *node_state, uint32_t lease_ms)
  *  lost, since the caller may have seen that. */
 static void extend_lease(struct node_locks *node_state, uint64_t sent_ns)
 {
-    uint64_t lease_ns = node_state->lease_ms * UINT64_C(1000000);
+    uint64_t lease_ns = node_state->lease_ms * NS_PER_MS;
     if (clock_mono_ns() >= node_state->expiry_ns)
         mark_all_lost(node_state);
     if (sent_ns + lease_ns <= node_state->expiry_ns)
@@ -346,7 +348,7 @@ static void apply_deferred_lease(struct node_locks *node_state)
             return;
     node_state->requested_lease_ms = lease_ms;
     node_state->deferred_lease_ms = 0;
-    set_lease(node_state, lease_ms < node_state->lease_ms ? lease_ms : node_state->lease_ms);
+    set_lease(node_state, MIN(lease_ms, node_state->lease_ms));
     reclaim_all(node_state); /* sends the new lease */
 }
 
@@ -437,7 +439,7 @@ static bool handle_take_result(const struct query *query, const Mcomp__V1__Respo
     uint32_t lease_ms = result->lease_ms ? result->lease_ms : node_state->lease_ms;
     if (lease_ms != node_state->lease_ms && lock->take.ticket >= node_state->lease_ticket)
         set_lease(node_state, lease_ms);
-    uint64_t lease_ns = earlier(lease_ms, node_state->lease_ms) * UINT64_C(1000000);
+    uint64_t lease_ns = earlier(lease_ms, node_state->lease_ms) * NS_PER_MS;
     lock->taken = result->taken;
     lock->is_stale = result->taken && clock_mono_ns() > query->sent_ns + lease_ns - lease_ns / RENEWALS;
     if (lock->is_stale)
@@ -511,7 +513,7 @@ static void on_take_done(void *arg, const struct mcomp_completion *completion)
         return;
     }
     if (is_early || lock->is_stale) { /* the node confirms a stale grant, or queues the ticket again */
-        uint64_t left_ms = (lock->deadline_ns - earlier(lock->deadline_ns, clock_mono_ns())) / 1000000u + 1;
+        uint64_t left_ms = (lock->deadline_ns - earlier(lock->deadline_ns, clock_mono_ns())) / NS_PER_MS + 1;
         struct mcomp_error error;
         if (submit_take(lock, (uint32_t)earlier(left_ms, MCOMP_NO_TIMEOUT), &error) != MCOMP_OK)
             fail_take(lock, &(struct mcomp_completion){error.status, 0, &error});

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "client/regions/directory_access.h"
 #include "core/regions/move.h"
 
@@ -29,8 +30,7 @@ static enum mcomp_status relocate_region(const struct region_call *call, const s
     enum mcomp_status status = MCOMP_OK;
     bool down = shift->to < shift->from;
     for (uint64_t done = 0; status == MCOMP_OK && done < shift->bytes; done += piece) {
-        uint64_t length = shift->bytes - done < piece ? shift->bytes - done : piece,
-                 at = down ? done : shift->bytes - done - length;
+        uint64_t length = MIN(shift->bytes - done, piece), at = down ? done : shift->bytes - done - length;
         status = mcomp_read(call->grid, shift->from + at, buffer, length, call->timeout_ms, call->error);
         if (status == MCOMP_OK)
             status = mcomp_write(call->grid, shift->to + at, buffer, length, call->timeout_ms, call->error);
@@ -40,14 +40,13 @@ static enum mcomp_status relocate_region(const struct region_call *call, const s
     end = !down && end > shift->to ? shift->to : end;
     memset(buffer, 0, piece);
     for (; status == MCOMP_OK && from < end; from += piece)
-        status = mcomp_write(call->grid, from, buffer, end - from < piece ? end - from : piece, call->timeout_ms,
-                             call->error);
+        status = mcomp_write(call->grid, from, buffer, MIN(end - from, piece), call->timeout_ms, call->error);
     return status;
 }
 
 static enum mcomp_status relocate_regions(const struct region_call *call, const struct region_move *move)
 {
-    uint64_t max_message = mcomp_max_message(call->grid), piece = max_message < PIECE_BYTES ? max_message : PIECE_BYTES;
+    uint64_t max_message = mcomp_max_message(call->grid), piece = MIN(max_message, PIECE_BYTES);
     uint8_t *buffer = move->relocation_count ? malloc(piece) : NULL;
     enum mcomp_status status = MCOMP_OK;
     struct err err;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
@@ -63,7 +64,7 @@ static enum mcomp_status clear_region(const struct region_call *call, const stru
     uint64_t entry_address = region_entry_address(directory->grid_bytes, entry->slot),
              segment = directory->segment_bytes;
     uint64_t at = entry->info.address, end = at + entry->info.bytes, chunk = mcomp_max_message(call->grid) / 2;
-    chunk = chunk < CLEAR_BYTES ? chunk : CLEAR_BYTES;
+    chunk = MIN(chunk, CLEAR_BYTES);
     void *zeros = calloc(1, chunk);
     struct err err;
     if (!zeros) {
@@ -73,8 +74,8 @@ static enum mcomp_status clear_region(const struct region_call *call, const stru
     region_entry_encode(entry, bytes);
     enum mcomp_status status = region_find_used(call, at, end, &at);
     while (status == MCOMP_OK && at < end && !*removed) {
-        uint64_t node_end = (at / segment + 1) * segment, length = (end < node_end ? end : node_end) - at;
-        length = length < chunk ? length : chunk;
+        uint64_t node_end = (at / segment + 1) * segment, length = MIN(end, node_end) - at;
+        length = MIN(length, chunk);
         skip_aliases(directory, &entry->info, &at, &length);
         status = clear_range(call, bytes, entry_address, at, zeros, length, removed);
         if (status == MCOMP_OK && !*removed)

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/name.h"
 #include "client/handle.h"
 #include "client/regions/epochs.h"
@@ -80,7 +81,7 @@ static uint64_t apply_limits(const struct region_limits *limits, uint64_t old_en
             limit = span->from;
     }
     limit -= limits->whole_pages ? limit % REGION_PAGE_BYTES : 0;
-    return limit > old_end ? limit : old_end;
+    return MAX(limit, old_end);
 }
 
 static enum mcomp_status report_no_space(const struct region_call *call, const struct mcomp_region_info *info,

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "client/regions/handle.h"
 
 struct region_range {
@@ -57,8 +58,7 @@ static bool covers_range(const struct region_directory *directory, const struct 
 {
     uint64_t end = range->address + range->bytes,
              limit = region_area(directory, range->address >= directory->grid_bytes).to;
-    return region->in_place && region->address <= range->address &&
-           (end < limit ? end : limit) <= region->address + region->bytes;
+    return region->in_place && region->address <= range->address && MIN(end, limit) <= region->address + region->bytes;
 }
 
 static bool is_tolerated(const struct region_directory *known, const struct mcomp_region_info *region,

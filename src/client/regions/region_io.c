@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/regions/region_io.h"
 
+#include "base/time_units.h"
 #include "client/call.h"
 #include "client/direct/direct_read.h"
 #include "client/op.h"
@@ -68,7 +69,7 @@ enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t
 uint64_t region_io_deadline_ns(const struct mcomp *grid, uint32_t timeout_ms)
 {
     uint64_t ms = timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : timeout_ms;
-    return ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + ms * 1000000u;
+    return ms == MCOMP_NO_TIMEOUT ? NEVER : clock_mono_ns() + ms * NS_PER_MS;
 }
 
 uint32_t region_io_remaining_ms(uint64_t deadline_ns)
@@ -76,7 +77,7 @@ uint32_t region_io_remaining_ms(uint64_t deadline_ns)
     uint64_t now_ns = clock_mono_ns();
     if (deadline_ns == NEVER)
         return MCOMP_NO_TIMEOUT;
-    return deadline_ns > now_ns ? (uint32_t)((deadline_ns - now_ns + 999999u) / 1000000u) : 1;
+    return deadline_ns > now_ns ? (uint32_t)((deadline_ns - now_ns + NS_PER_MS - 1) / NS_PER_MS) : 1;
 }
 
 enum mcomp_status region_io_check_retry(uint64_t deadline_ns, const char *reason, struct mcomp_error *error)

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "client/call.h"
 #include "client/submit.h"
 
@@ -24,8 +25,7 @@ static enum mcomp_status query_directory_node(const struct region_call *call, en
     struct mcomp *grid = call->grid;
     uint64_t timeout_ms = call->timeout_ms == MCOMP_TIMEOUT_DEFAULT ? grid->timeout_ms : call->timeout_ms,
              total_bytes = mcomp_total_size(grid);
-    if (__builtin_mul_overflow(timeout_ms, 1 + (bytes < total_bytes ? bytes : total_bytes) / BYTES_PER_TIMEOUT,
-                               &timeout_ms) ||
+    if (__builtin_mul_overflow(timeout_ms, 1 + MIN(bytes, total_bytes) / BYTES_PER_TIMEOUT, &timeout_ms) ||
         timeout_ms > MCOMP_NO_TIMEOUT)
         timeout_ms = MCOMP_NO_TIMEOUT;
     struct submission submission = {.kind = kind, .node = mcomp_nodes(grid) - 1, .query = query};

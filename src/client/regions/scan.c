@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "client/regions/policy.h"
 #include "mcomp_look.h"
 
@@ -32,7 +33,7 @@ static enum mcomp_status find_written(const struct region_call *call, uint64_t *
     uint64_t segment = mcomp_segment_size(call->grid);
     while (*at < to) {
         uint64_t page = *at / REGION_PAGE_BYTES * REGION_PAGE_BYTES, node_end = (*at / segment + 1) * segment;
-        uint64_t end = to < node_end ? to : node_end,
+        uint64_t end = MIN(to, node_end),
                  length = (end - page + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
         uint64_t cell = (length / REGION_PAGE_BYTES + CELLS - 1) / CELLS * REGION_PAGE_BYTES;
         enum mcomp_status status =
@@ -69,7 +70,7 @@ static enum mcomp_status read_chunk(const struct region_call *call, uint64_t add
 static enum mcomp_status skip_zeros(const struct region_call *call, uint8_t *bytes, uint64_t *at, uint64_t until)
 {
     while (*at < until) {
-        uint64_t length = until - *at < READ_BYTES ? until - *at : READ_BYTES;
+        uint64_t length = MIN(until - *at, READ_BYTES);
         enum mcomp_status status = read_chunk(call, *at, bytes, length);
         if (status != MCOMP_OK)
             return status;
@@ -117,13 +118,13 @@ enum mcomp_status region_find_unused(const struct region_call *call, uint64_t fr
     bool found = false;
     *at = next;
     while (next < to && !found) {
-        uint64_t count = to - next < READ_BYTES ? to - next : READ_BYTES;
+        uint64_t count = MIN(to - next, READ_BYTES);
         status = read_chunk(call, next, bytes, count);
         if (status != MCOMP_OK)
             break;
         for (uint64_t page = 0; page < count && !found; page += REGION_PAGE_BYTES) {
             next += REGION_PAGE_BYTES;
-            if (is_zero(bytes + page, count - page < REGION_PAGE_BYTES ? count - page : REGION_PAGE_BYTES))
+            if (is_zero(bytes + page, MIN(count - page, REGION_PAGE_BYTES)))
                 found = next - *at >= needed;
             else
                 *at = next;

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
 #include "client/regions/handle.h"
 
 #define WAIT_MS_MAX 60000u /* longest wait that a node accepts */
@@ -90,7 +91,7 @@ enum mcomp_status mcomp_region_wait(struct mcomp_region *region, uint64_t offset
         uint32_t left_ms, wait_ms;
         do {
             left_ms = region_io_remaining_ms(deadline_ns);
-            wait_ms = left_ms - (left_ms / 2 < MARGIN_MS ? left_ms / 2 : MARGIN_MS);
+            wait_ms = left_ms - MIN(left_ms / 2, MARGIN_MS);
             mcomp_txn_wait(txn, wait_ms);
             status = mcomp_txn_commit(txn, left_ms, NULL, call.error);
         } while (status == MCOMP_ABORTED && wait_ms > WAIT_MS_MAX);

@@ -5,6 +5,7 @@
 
 #include "base/json_check.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "client/engine.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
@@ -15,9 +16,8 @@
 #include "core/structures/dict_long.h"
 
 #define KEY_BYTES_MAX 1024u
-#define UPDATE_PAUSE_FIRST_MS                                                              \
-    2u /* longest pause after an update's first conflict; it doubles with each further one \
-        */
+/* longest pause after an update's first conflict; it doubles with each further one */
+#define UPDATE_PAUSE_FIRST_MS 2u
 #define UPDATE_PAUSE_LAST_MS 64u
 #define YEAR_MS (UINT64_C(365) * 24 * 3600 * 1000)
 
@@ -92,7 +92,7 @@ static inline bool is_unix_time(uint64_t ms)
 {
     if (__builtin_expect(ms <= 10 * YEAR_MS, 1))
         return false;
-    uint64_t now_ms = clock_utc_ns() / 1000000u;
+    uint64_t now_ms = clock_utc_ns() / NS_PER_MS;
     return ms + YEAR_MS > now_ms && ms < now_ms + 5 * YEAR_MS;
 }
 

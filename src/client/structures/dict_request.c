@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/name.h"
+#include "base/time_units.h"
 #include "client/call.h"
 #include "client/direct/direct_dict.h"
 #include "client/op.h"
@@ -248,7 +249,7 @@ static ALWAYS_INLINE bool try_submit(struct mcomp_queue *queue, struct dict_requ
         op_set_deadline(op, deadline_ns);
         conn_append(conn, piece_alloc(&queue->slots, op, conn, WIRE_OP_DICT_GET));
     } else {
-        single_step_start(op, conn, lane, request, deadline_ns, (uint64_t)timeout_ms * 1000000u);
+        single_step_start(op, conn, lane, request, deadline_ns, (uint64_t)timeout_ms * NS_PER_MS);
     }
     return true;
 }

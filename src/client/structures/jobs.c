@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "client/handle.h"
 #include "client/regions/directory_access.h"
 #include "client/regions/region_io.h"
@@ -467,7 +468,7 @@ enum mcomp_status mcomp_queue_jobs_take(struct mcomp_queue *queue, struct mcomp_
                                         mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
     struct jobs_step step = build_take_step(lease_ms, job);
-    step.wait_ms = wait_ms < WAIT_MS_MAX ? wait_ms : WAIT_MS_MAX;
+    step.wait_ms = MIN(wait_ms, WAIT_MS_MAX);
     return execute_async(queue, jobs, step, long_wait_extend_timeout(jobs->structure.grid, timeout_ms, step.wait_ms),
                          callback, arg, error);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/text.h"
+#include "base/time_units.h"
 #include "client/call.h"
 #include "client/conn/connect.h"
 #include "client/queue.h"
@@ -124,7 +125,7 @@ static struct dict_request *build_request(struct mcomp_queue *queue, struct stru
     else if (step->kind == JOBS_DONE || step->kind == JOBS_RETRY)
         request->call_class = CALL_RELEASE;
     if (queue && step->wait_ms)
-        request->wait_until_ns = clock_coarse_ns() + queue->grid->tick_ns + (uint64_t)step->wait_ms * 1000000u;
+        request->wait_until_ns = clock_coarse_ns() + queue->grid->tick_ns + (uint64_t)step->wait_ms * NS_PER_MS;
     return request;
 }
 

@@ -5,11 +5,12 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "client/queue.h"
 #include "client/regions/directory_access.h"
 
 #define NEVER UINT64_MAX
-#define NS_PER_MS UINT64_C(1000000)
 #define RENEWALS 3u /* renewals per lease period */
 /* longest renewal interval; a node reassigns jobs that are not renewed within 15 s of its restart */
 #define RENEWAL_MS_MAX 10000u
@@ -32,7 +33,7 @@ struct held_job {
 static uint64_t next_renewal_ns(const struct held_job *held)
 {
     uint32_t pause_ms = held->lease_ms / RENEWALS;
-    return clock_mono_ns() + (pause_ms < RENEWAL_MS_MAX ? pause_ms : RENEWAL_MS_MAX) * NS_PER_MS;
+    return clock_mono_ns() + MIN(pause_ms, RENEWAL_MS_MAX) * NS_PER_MS;
 }
 
 /** Frees the jobs that are no longer renewed and have no renewal in flight. */

@@ -4,9 +4,10 @@
 #include <poll.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "client/regions/region_io.h"
 
-#define NS_PER_MS UINT64_C(1000000)
 #define REQUEST_WAIT_MS 20000u /* longest time that a node waits in one request */
 #define RETRY_PAUSE_MS 200u
 /* extra timeout for a waiting request; must exceed the time that a call reserves for resolving its outcome
@@ -29,7 +30,7 @@ uint32_t long_wait_remaining_ms(uint64_t until_ns)
 uint32_t long_wait_next_request_ms(uint64_t until_ns)
 {
     uint32_t left_ms = long_wait_remaining_ms(until_ns);
-    return left_ms < REQUEST_WAIT_MS ? left_ms : REQUEST_WAIT_MS;
+    return MIN(left_ms, REQUEST_WAIT_MS);
 }
 
 uint32_t long_wait_extend_timeout(const struct mcomp *grid, uint32_t timeout_ms, uint32_t wait_ms)
@@ -37,7 +38,7 @@ uint32_t long_wait_extend_timeout(const struct mcomp *grid, uint32_t timeout_ms,
     if (wait_ms == 0)
         return timeout_ms;
     uint64_t all_ms = (uint64_t)region_io_remaining_ms(region_io_deadline_ns(grid, timeout_ms)) + wait_ms + OUTCOME_MS;
-    return all_ms < MCOMP_NO_TIMEOUT ? (uint32_t)all_ms : MCOMP_NO_TIMEOUT;
+    return (uint32_t)MIN(all_ms, MCOMP_NO_TIMEOUT);
 }
 
 void long_wait_pause(uint32_t pause_ms)
@@ -50,7 +51,7 @@ static bool pause_within(uint32_t pause_ms, uint64_t until_ns)
     uint32_t left_ms = long_wait_remaining_ms(until_ns);
     if (left_ms == 0)
         return false;
-    long_wait_pause(left_ms < pause_ms ? left_ms : pause_ms);
+    long_wait_pause(MIN(left_ms, pause_ms));
     return true;
 }
 

@@ -12,13 +12,14 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "client/queue.h"
 #include "client/structures/dict_operation.h"
 #include "client/structures/wait.h"
 #include "client/structures/worker_groups.h"
 #include "client/submit.h"
 
-#define NS_PER_MS UINT64_C(1000000)
 #define DEFAULT_GRACE_MS 8000u /* Docker kills a container 10 s after SIGTERM */
 #define SLOW_NODE_MS 5000u     /* how long a node that is connected but silent may hold up queues of lower priority */
 #define CONNECT_CHECK_MS 20u   /* how often a take checks whether its node has turned out to be unreachable */
@@ -381,7 +382,7 @@ static void take_from_several(struct mcomp_worker *worker, uint64_t until_ns, ui
     do {
         worker->has_event = false;
         uint64_t oldest_ns = clock_mono_ns() - REPORT_AGE_MAX_MS * NS_PER_MS;
-        is_complete = try_sources(worker, try_all, oldest_ns > valid_ns ? oldest_ns : valid_ns, until_ns, timeout_ms);
+        is_complete = try_sources(worker, try_all, MAX(oldest_ns, valid_ns), until_ns, timeout_ms);
         if (find_result(worker))
             break;
         try_all = false;

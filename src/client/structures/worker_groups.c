@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/time_units.h"
 #include "client/queue.h"
 #include "client/structures/dict_operation.h"
 #include "client/structures/wait.h"
@@ -17,7 +18,7 @@ static bool store_result(const struct query *query, const Mcomp__V1__Response *r
     const struct group_request *request = query->arg;
     const Mcomp__V1__JobSelectResult *result = response->job_select;
     struct job_group *group = request->group;
-    uint64_t checked_ns = earlier(request->sent_ns + result->waited_us * 1000, clock_mono_ns());
+    uint64_t checked_ns = earlier(request->sent_ns + result->waited_us * NS_PER_US, clock_mono_ns());
     if (result->index >= group->count)
         return false;
     if (group->is_retired || checked_ns < group->checked_ns || (request->message.wait_ms && !result->ready))
@@ -41,7 +42,7 @@ static void record_failure(struct job_group *group, enum mcomp_status status, co
     }
     first->error = *error;
     if (group->is_down)
-        group->retry_ns = clock_mono_ns() + WORKER_OUTAGE_PAUSE_MS * UINT64_C(1000000);
+        group->retry_ns = clock_mono_ns() + WORKER_OUTAGE_PAUSE_MS * NS_PER_MS;
     else
         first->status = status;
 }

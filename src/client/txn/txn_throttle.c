@@ -6,6 +6,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "client/op.h"
 #include "client/txn/txn.h"
 
@@ -135,7 +136,7 @@ bool txn_throttle_record_success(struct txn_throttles *throttles, const struct t
     const struct txn_ticket *next = TAILQ_FIRST(&throttle->waiters);
     double growth = throttle->limit * GROWTH_FACTOR;
     if (next && throttle->limit < LIMIT_MAX)
-        throttle->limit += growth < GROWTH_MAX ? growth : GROWTH_MAX;
+        throttle->limit += MIN(growth, GROWTH_MAX);
     return next && next->queue != ticket->queue;
 }
 
@@ -143,7 +144,7 @@ bool txn_throttle_record_conflict(struct txn_throttles *throttles, const struct 
 {
     struct txn_throttle *throttle = ticket->throttle;
     LOCK_GUARD(&throttles->lock);
-    double used = throttle->active < throttle->limit ? throttle->active : throttle->limit;
+    double used = MIN(throttle->active, throttle->limit);
     throttle->limit = used > 2 ? used - 1 : 1;
     return throttle->active > throttle->limit;
 }

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "core/council/incarnation.h"
 
@@ -60,11 +61,9 @@ struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, u
     if (!leader)
         return NULL;
     uint64_t ticks = timeout_ns / tick_ns;
-    leader->timeout_ticks = ticks < TIMEOUT_TICKS_MIN ? TIMEOUT_TICKS_MIN
-                            : ticks > UINT32_MAX      ? UINT32_MAX
-                                                      : (uint32_t)ticks;
+    leader->timeout_ticks = ticks < TIMEOUT_TICKS_MIN ? TIMEOUT_TICKS_MIN : (uint32_t)MIN(ticks, UINT32_MAX);
     ticks = PARTNER_WAIT_NS / tick_ns;
-    leader->partner_wait_ticks = ticks > UINT32_MAX ? UINT32_MAX : (uint32_t)ticks;
+    leader->partner_wait_ticks = (uint32_t)MIN(ticks, UINT32_MAX);
     leader->random = random;
     leader->nodes = nodes;
     return leader;
@@ -72,7 +71,7 @@ struct council_leader *council_leader_create(uint32_t nodes, uint64_t tick_ns, u
 
 void council_leader_add_nodes(struct council_leader *leader, uint32_t count)
 {
-    leader->nodes = count > leader->nodes ? count : leader->nodes;
+    leader->nodes = MAX(count, leader->nodes);
 }
 
 void council_leader_distrust_table(struct council_leader *leader)

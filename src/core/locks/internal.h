@@ -3,6 +3,7 @@
 #ifndef CORE_LOCKS_INTERNAL_H
 #define CORE_LOCKS_INTERNAL_H
 
+#include "base/time_units.h"
 #include "base/timers.h"
 #include "core/locks/lockmgr.h"
 
@@ -146,7 +147,7 @@ uint64_t ticket_holder_id(const struct lockmgr_ticket *ticket);
 
 static inline uint64_t ms_to_ns(uint32_t ms)
 {
-    return (uint64_t)ms * 1000000u;
+    return (uint64_t)ms * NS_PER_MS;
 }
 
 /* ---- lease.c ---- */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
 #include "core/locks/internal.h"
 
 static struct bucket *owner_bucket(const struct lockmgr *manager, const struct lock_owner_id *id)
@@ -139,7 +140,7 @@ void owner_disconnect(struct lockmgr *manager, struct lock_owner *owner, uint64_
 void owner_on_timer(struct lockmgr *manager, struct lock_owner *owner, uint64_t now_ns)
 {
     uint64_t end_ns = owner_expiry_ns(owner);
-    end_ns = end_ns > manager->no_expiry_until_ns ? end_ns : manager->no_expiry_until_ns;
+    end_ns = MAX(end_ns, manager->no_expiry_until_ns);
     if (end_ns > now_ns)
         timers_set(&manager->timers, &owner->timer, end_ns);
     else

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** A single lock: its lock word, holders, wait queue and observers. */
+#include "base/minmax.h"
 #include "core/locks/internal.h"
 
 #define SHARED_MAX (LOCKMGR_EXCLUSIVE - 1)
@@ -327,7 +328,7 @@ void lock_advance(struct lockmgr *manager, struct lockmgr_lock *lock, uint64_t n
         timers_stop(&manager->timers, &lock->timer);
         return;
     }
-    uint32_t shift = lock->refusals < RETRY_SHIFT_MAX ? lock->refusals : RETRY_SHIFT_MAX;
+    uint32_t shift = MIN(lock->refusals, RETRY_SHIFT_MAX);
     /* The first retry is immediate, since the cause may be just a concurrent writer. */
     timers_set(&manager->timers, &lock->timer, now_ns + (lock->refusals++ ? RETRY_NS << shift : 0));
 }

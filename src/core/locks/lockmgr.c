@@ -6,11 +6,12 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "core/locks/internal.h"
 
-#define NUMBERS_SHIFT 17u /* Low bits of a lock number, which count within a second. */
-#define SECOND_NS UINT64_C(1000000000)
-#define BASE_NS (UINT64_C(1577836800) * SECOND_NS) /* Epoch 2020, since lock numbers have only 48 bits. */
+#define NUMBERS_SHIFT 17u                         /* Low bits of a lock number, which count within a second. */
+#define BASE_NS (UINT64_C(1577836800) * NS_PER_S) /* Epoch 2020, since lock numbers have only 48 bits. */
 #define STALL_NS UINT64_C(250000000) /* A tick this late suggests a stall that may have delayed lease renewals. */
 /* Minimum timeout for a request that is delayed only by a busy lock word, or by the pause after a restart. */
 #define REFUSED_NS UINT64_C(1000000000)
@@ -79,7 +80,7 @@ static struct lockmgr_ticket *ticket_create(struct lockmgr *manager, struct lock
                                       .bytes = (uint32_t)bytes};
     ticket->requested_ns = now_ns - (manager->grace.heap_index && request->waited_ns < now_ns ? request->waited_ns : 0);
     uint64_t earlier_ns = ms_to_ns(request->earlier_wait_ms);
-    ticket->requested_ns -= earlier_ns < ticket->requested_ns ? earlier_ns : ticket->requested_ns;
+    ticket->requested_ns -= MIN(earlier_ns, ticket->requested_ns);
     owner->ticket_count++;
     manager->ticket_counts[ticket->user]++;
     if (request->name)
@@ -243,8 +244,7 @@ static void ticket_arm_timeout(struct lockmgr *manager, struct lockmgr_ticket *t
                        : manager->pause.heap_index                 ? ms_to_ns(LOCKMGR_LEASE_MS_MAX)
                                                                    : REFUSED_NS;
     ticket->until_ns = wait_ms == LOCKMGR_NO_LIMIT_MS ? UINT64_MAX : now_ns + ms_to_ns(wait_ms);
-    timers_set(&manager->timers, &ticket->timer,
-               ticket->until_ns > now_ns + more_ns ? ticket->until_ns : now_ns + more_ns);
+    timers_set(&manager->timers, &ticket->timer, MAX(ticket->until_ns, now_ns + more_ns));
 }
 
 /** Marks a held ticket as lost if its lock word was overwritten. */
@@ -550,7 +550,7 @@ static void resume_lock(struct lockmgr *manager, struct lockmgr_lock *lock, uint
     lock_advance(manager, lock, now_ns);
     uint64_t min_ns = now_ns + (lock->timer.heap_index ? REFUSED_NS : 0);
     for (struct lockmgr_ticket *ticket = lock->queue.oldest; ticket; ticket = ticket->newer)
-        timers_set(&manager->timers, &ticket->timer, ticket->until_ns > min_ns ? ticket->until_ns : min_ns);
+        timers_set(&manager->timers, &ticket->timer, MAX(ticket->until_ns, min_ns));
     lock_free_if_unused(manager, lock);
 }
 
@@ -580,7 +580,7 @@ uint64_t lockmgr_next_due_ns(const struct lockmgr *manager)
 
 void lockmgr_extend_leases(struct lockmgr *manager, uint64_t until_ns)
 {
-    manager->no_expiry_until_ns = until_ns > manager->no_expiry_until_ns ? until_ns : manager->no_expiry_until_ns;
+    manager->no_expiry_until_ns = MAX(until_ns, manager->no_expiry_until_ns);
 }
 
 void lockmgr_tick(struct lockmgr *manager, uint64_t now_ns)
@@ -667,7 +667,7 @@ void lockmgr_shut_down(struct lockmgr *manager)
  *  memory still starts above all earlier numbers. */
 static uint64_t lock_number_at(uint64_t ns)
 {
-    return (ns / SECOND_NS << NUMBERS_SHIFT) + (ns % SECOND_NS << NUMBERS_SHIFT) / SECOND_NS;
+    return (ns / NS_PER_S << NUMBERS_SHIFT) + (ns % NS_PER_S << NUMBERS_SHIFT) / NS_PER_S;
 }
 
 enum mcomp_status lockmgr_open(struct lockmgr **out, const struct lockmgr_options *options, uint64_t now_ns,

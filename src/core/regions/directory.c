@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "base/suggest.h"
 #include "base/text.h"
 
@@ -40,7 +41,7 @@ static enum mcomp_status read_entries(const struct region_source *source, uint32
     uint64_t piece = source->atomic_bytes / REGION_ENTRY_BYTES * REGION_ENTRY_BYTES;
     enum mcomp_status status = MCOMP_OK;
     for (uint64_t at = 0; status == MCOMP_OK && at < length; at += piece)
-        status = source->read(source->self, from + at, bytes + at, length - at < piece ? length - at : piece, err);
+        status = source->read(source->self, from + at, bytes + at, MIN(length - at, piece), err);
     return status;
 }
 

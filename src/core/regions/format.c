@@ -7,6 +7,7 @@
 
 #include "base/le.h"
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "base/name.h"
 #include "base/text.h"
 
@@ -74,7 +75,7 @@ uint32_t region_default_slots(uint64_t segment_bytes)
 uint32_t region_configured_slots(uint64_t segment_bytes, uint32_t max_regions)
 {
     uint64_t bytes = region_directory_bytes(max_regions), limit = segment_bytes / 16 / PAGE_BYTES * PAGE_BYTES;
-    bytes = bytes < limit ? bytes : limit;
+    bytes = MIN(bytes, limit);
     return bytes > DIRECTORY_BYTES_MAX ? (uint32_t)(bytes - REGION_PAGE_BYTES) / REGION_ENTRY_BYTES
                                        : region_default_slots(segment_bytes);
 }
@@ -282,7 +283,7 @@ size_t region_stored_name_length(const char *name)
 const char *region_stored_name(const char *name, char stored[MCOMP_REGION_NAME_BYTES])
 {
     size_t length = strcspn(name, ":");
-    length = length < NAME_BYTES ? length : NAME_BYTES;
+    length = MIN(length, NAME_BYTES);
     memmove(stored, name, length);
     for (name += length; *name && length + (*name == ':') < NAME_BYTES; name++) {
         if (*name == ':')

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "core/regions/lock_table.h"
 #include "core/regions/place.h"
 
@@ -18,7 +19,7 @@ static uint32_t choose_slot_count(const struct region_directory *old, const stru
     usual.header.slots = region_default_slots(moved->segment_bytes);
     if (usual.header.slots > slots && region_directory_start(&usual) >= region_directory_start(old))
         slots = usual.header.slots;
-    return slots < fit ? slots : (uint32_t)fit;
+    return (uint32_t)MIN(slots, fit);
 }
 
 /* ---- regions that must be on a single node ---- */
@@ -70,7 +71,7 @@ static enum mcomp_status find_used(const struct region_move *move, const struct 
             break;
         *at = move->relocations[i].from + move->relocations[i].bytes;
     }
-    *at = *at < to ? *at : to;
+    *at = MIN(*at, to);
     return status;
 }
 
@@ -222,8 +223,7 @@ uint64_t region_newest_creation_ns(const struct region_directory *directory)
 {
     uint64_t newest_ns = 0;
     for (size_t i = 0; i < directory->count; i++)
-        newest_ns =
-            directory->entries[i].info.created_ns > newest_ns ? directory->entries[i].info.created_ns : newest_ns;
+        newest_ns = MAX(directory->entries[i].info.created_ns, newest_ns);
     return newest_ns;
 }
 
@@ -369,8 +369,8 @@ enum mcomp_status region_move_plan_smaller(struct region_move *move, const struc
 enum mcomp_status region_move_check_target(const struct region_move *move, const struct region_source *old,
                                            struct err *err)
 {
-    const struct region_span before = {move->begin, move->end < move->old_begin ? move->end : move->old_begin};
-    const struct region_span after = {move->begin > move->old_end ? move->begin : move->old_end, move->end};
+    const struct region_span before = {move->begin, MIN(move->end, move->old_begin)};
+    const struct region_span after = {MAX(move->begin, move->old_end), move->end};
     const struct region_span spans[] = {before, after};
     for (size_t i = 0; i < sizeof spans / sizeof *spans; i++) {
         uint64_t used;
@@ -397,8 +397,8 @@ void region_move_free(struct region_move *move)
 /** Clips [*from, *to) to [address, address + length). Returns false if the result is empty. */
 static bool clip_range(uint64_t address, uint64_t length, uint64_t *from, uint64_t *to)
 {
-    *from = *from > address ? *from : address;
-    *to = *to < address + length ? *to : address + length;
+    *from = MAX(*from, address);
+    *to = MIN(*to, address + length);
     return *from < *to;
 }
 
@@ -435,7 +435,7 @@ static void keep_earliest_range(uint64_t address, uint64_t from, uint64_t to, ui
 {
     from = from / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
     to = (to + REGION_PAGE_BYTES - 1) / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
-    from = from > address ? from : address;
+    from = MAX(from, address);
     if (from >= to || from >= *begin)
         return;
     *begin = from;

@@ -3,6 +3,7 @@
 
 #include "base/crc32.h"
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "core/regions/lock_table.h"
 
 uint64_t region_first_fit(const struct region_directory *directory, const struct region_spec *spec,
@@ -55,7 +56,7 @@ struct region_span region_node_area(const struct region_directory *directory, ui
 {
     uint64_t from = node * directory->segment_bytes, to = from + directory->segment_bytes,
              end = region_area(directory, from >= directory->grid_bytes).to;
-    return (struct region_span){from, end < from ? from : end < to ? end : to};
+    return (struct region_span){from, end < from ? from : MIN(end, to)};
 }
 
 uint64_t region_free_bytes(const struct region_directory *directory, uint32_t node)
@@ -67,8 +68,8 @@ uint64_t region_free_bytes(const struct region_directory *directory, uint32_t no
         if (table && region_is_alias_of(&directory->entries[i].info, &table->info))
             continue;
         uint64_t from = directory->entries[i].info.address, to = from + directory->entries[i].info.bytes;
-        from = from > area.from ? from : area.from;
-        to = to < area.to ? to : area.to;
+        from = MAX(from, area.from);
+        to = MIN(to, area.to);
         taken += to > from ? to - from : 0;
     }
     return taken < area.to - area.from ? area.to - area.from - taken : 0;

@@ -3,6 +3,7 @@
 #ifndef CORE_REGIONS_PLACE_H
 #define CORE_REGIONS_PLACE_H
 
+#include "base/minmax.h"
 #include "core/regions/directory.h"
 
 /** An address range that is in use without belonging to a region. */
@@ -40,7 +41,7 @@ static inline uint64_t region_skip_occupied(const struct region_directory *direc
 {
     const struct region_spec spec = {bytes, alignment, MCOMP_NO_NODE};
     uint64_t at = region_first_fit(directory, &spec, NULL, 0, address, INT64_MAX);
-    return at < INT64_MAX ? at : INT64_MAX;
+    return MIN(at, INT64_MAX);
 }
 
 /** Finds the lowest address at which the region fits on a single node. If there is none and no node was requested,

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/snapshot/full_policy.h"
 
+#include "base/time_units.h"
+
 /** Returns true if the base has reached the given age, to the nearest round. */
 static bool is_base_older(const struct full_policy *policy, const struct round_time *now, uint64_t age_ns)
 {
@@ -21,7 +23,7 @@ bool full_policy_is_due(const struct full_policy *policy, const struct round_tim
     if (policy->has_just_failed)
         return false;
     if (!policy->expects_changes)
-        return is_base_older(policy, now, policy->full_interval_ns) && is_base_older(policy, now, FULL_POLICY_DAY_NS);
+        return is_base_older(policy, now, policy->full_interval_ns) && is_base_older(policy, now, NS_PER_DAY);
     return is_base_expired(policy, now) || policy->total_pages + policy->last_pages > policy->base_pages;
 }
 

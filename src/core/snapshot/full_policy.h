@@ -10,8 +10,6 @@
 
 #include "core/snapshot/number.h"
 
-#define FULL_POLICY_HOUR_NS UINT64_C(3600000000000)
-#define FULL_POLICY_DAY_NS (24 * FULL_POLICY_HOUR_NS)
 /* Maximum number of rounds on one base. A grid that has fallen back to a base skips ROUND_GAP rounds, and must thereby
  * outrank all differentials that another disk may still have. */
 #define FULL_POLICY_ROUNDS_MAX (ROUND_GAP / 2)

@@ -3,10 +3,7 @@
 
 #include <stddef.h>
 
-static uint64_t min_of(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
+#include "base/minmax.h"
 
 /* ---- events ---- */
 
@@ -40,7 +37,7 @@ void pace_observe(struct pace *pace, const struct pace_observation *observation,
 void pace_report_migration_wait(struct pace *pace, uint64_t received_ns, uint64_t deadline_ns)
 {
     uint64_t timeout_ns = !deadline_ns ? UINT64_MAX : deadline_ns > received_ns ? deadline_ns - received_ns : 0;
-    uint64_t at_ns = received_ns + min_of(timeout_ns / PACE_MIGRATION_TIMEOUT_DIVISOR, PACE_MIGRATION_WAIT_MAX_NS);
+    uint64_t at_ns = received_ns + MIN(timeout_ns / PACE_MIGRATION_TIMEOUT_DIVISOR, PACE_MIGRATION_WAIT_MAX_NS);
     if (!pace->migration_ns || at_ns < pace->migration_ns)
         pace->migration_ns = at_ns;
 }
@@ -66,8 +63,8 @@ uint64_t pace_find_due_time(struct pace_call *call, uint64_t deadline_ns, uint64
         return now_ns + wait_max_ns;
     if (deadline_ns <= now_ns)
         return now_ns;
-    uint64_t due_ns = now_ns + min_of((deadline_ns - now_ns) / PACE_TIMEOUT_DIVISOR, wait_max_ns);
-    return call ? min_of(due_ns, find_call_due_time(call, deadline_ns, now_ns)) : due_ns;
+    uint64_t due_ns = now_ns + MIN((deadline_ns - now_ns) / PACE_TIMEOUT_DIVISOR, wait_max_ns);
+    return call ? MIN(due_ns, find_call_due_time(call, deadline_ns, now_ns)) : due_ns;
 }
 
 static bool is_exempt(const struct pace *pace, const struct pace_request *request)
@@ -84,7 +81,7 @@ void pace_add(struct pace *pace, struct pace_request *request, uint64_t now_ns)
     *(pace->last ? &pace->last->next : &pace->first) = request;
     pace->last = request;
     pace->bytes += request->bytes;
-    pace->first_due_ns = is_exempt(pace, request) ? 0 : min_of(request->due_ns, pace->first_due_ns);
+    pace->first_due_ns = is_exempt(pace, request) ? 0 : MIN(request->due_ns, pace->first_due_ns);
 }
 
 /* ---- releases ---- */
@@ -142,7 +139,7 @@ static void release_due(struct release *release, uint64_t now_ns)
         else if (request->due_ns <= now_ns)
             release_request(release, request, PACE_DUE);
         else
-            pace->first_due_ns = min_of(request->due_ns, pace->first_due_ns);
+            pace->first_due_ns = MIN(request->due_ns, pace->first_due_ns);
     }
 }
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
 #include "core/structures/log_capacity.h"
 
 #define TARGET_MAGIC "mcompnew"
@@ -28,14 +29,14 @@ static struct dict with_slots(const struct dict *dict, uint32_t slots, uint64_t 
     layout.slots = slots;
     layout.first = first_block_offset(&layout);
     uint64_t blocks = bytes > layout.first ? (bytes - layout.first) / DICT_BLOCK_BYTES : 0;
-    layout.blocks = blocks < UINT32_MAX ? (uint32_t)blocks : UINT32_MAX;
+    layout.blocks = (uint32_t)MIN(blocks, UINT32_MAX);
     return layout;
 }
 
 uint64_t dict_default_length(uint64_t free_bytes)
 {
     uint64_t length = free_bytes / FREE_DIVISOR / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
-    return length < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : length > DEFAULT_BYTES_MAX ? DEFAULT_BYTES_MAX : length;
+    return length < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : MIN(length, DEFAULT_BYTES_MAX);
 }
 
 uint64_t dict_default_reach(const struct dict *dict, uint64_t bytes, uint64_t segment_bytes)
@@ -104,12 +105,12 @@ void dict_drop_unmapped_blocks(struct dict *dict, const uint8_t *table)
     bool has_zero_word = false;
     for (uint64_t slot = 0; slot < dict->slots; slot++) {
         uint32_t word = le32_get(table + slot * DICT_WORD_BYTES);
-        highest_word = word > highest_word ? word : highest_word;
+        highest_word = MAX(word, highest_word);
         has_zero_word |= word == 0;
     }
     dict->initial = has_zero_word ? dict->initial : 1;
     if (highest_word < dict->used)
-        dict->used = highest_word > dict->initial ? highest_word : dict->initial;
+        dict->used = MAX(highest_word, dict->initial);
 }
 
 void dict_set_block_counts(uint8_t header[DICT_HEADER_BYTES], const struct dict *dict)

@@ -7,6 +7,7 @@
 #ifndef CORE_STRUCTURES_DICT_LONG_H
 #define CORE_STRUCTURES_DICT_LONG_H
 
+#include "base/minmax.h"
 #include "core/structures/dict.h"
 
 #define DICT_LONG_BYTES_MAX (16u << 20)
@@ -32,7 +33,7 @@ static inline uint32_t dict_piece_count(uint32_t bytes)
 static inline uint32_t dict_piece_bytes(uint32_t bytes, uint32_t number)
 {
     uint32_t left = bytes - number * DICT_PIECE_BYTES;
-    return left < DICT_PIECE_BYTES ? left : DICT_PIECE_BYTES;
+    return MIN(left, DICT_PIECE_BYTES);
 }
 
 /** Like dict_get(), for a piece. `hash` comes from dict_piece_hash(). */

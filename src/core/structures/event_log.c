@@ -4,6 +4,8 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 /** Each entry starts with a header that packs its time in ms, its type and its length. */
 #define HEAD_BYTES 8u
 #define TYPE_SHIFT 16u
@@ -118,13 +120,13 @@ bool events_select(const uint8_t *block, uint64_t number, uint32_t entries, uint
         return false;
     uint32_t at = sizeof header, length;
     uint64_t skipped = number > header.first ? number - header.first : 0;
-    skipped = skipped < header.entries ? skipped : header.entries;
+    skipped = MIN(skipped, header.entries);
     for (uint64_t i = 0; i < skipped; i++, at += length)
         if (!(length = entry_bytes(block, at, header.end)))
             return false;
     *run = (struct events_range){.number = header.first + skipped, .at = at, .end = at};
     uint64_t left = header.entries - skipped;
-    for (left = left < entries ? left : entries; left > 0; left--, run->entries++, run->end += length) {
+    for (left = MIN(left, entries); left > 0; left--, run->entries++, run->end += length) {
         if (!(length = entry_bytes(block, run->end, header.end)))
             return false;
         if (run->entries > 0 && run->end + length - at > bytes)

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/job_records.h"
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "core/structures/dict_block.h"
 #include "core/structures/dict_long.h"
 #include "core/structures/siphash.h"
-
-#define US_PER_MS 1000u
 
 /* A periodic key's record outlasts its period by one more, but by no more than this. A put that read the clock just
  * before the end of the period still finds it, and so does a put after a reboot that has set the clock back a
@@ -124,8 +124,7 @@ enum dict_status job_key_eval_assign(const struct dict *dict, const uint8_t *blo
     uint64_t now_ms = now_us / US_PER_MS;
     uint64_t end_ms = period_ms ? job_period_end_ms(now_ms, period_ms) : 0;
     struct job_key_record before;
-    struct job_key_record record = {
-        {number, end_ms + (period_ms < RECORD_MARGIN_MS ? period_ms : RECORD_MARGIN_MS)}, now_ms, end_ms};
+    struct job_key_record record = {{number, end_ms + MIN(period_ms, RECORD_MARGIN_MS)}, now_ms, end_ms};
     /* A job without a period must not let the current period have a second periodic job. */
     if (period_ms == 0 && job_key_get(dict, block, key, key_bytes, &before) == DICT_DONE &&
         now_ms < before.header.until_ms) {

@@ -2,10 +2,11 @@
 #include "core/structures/jobs.h"
 
 #include "base/le.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "core/structures/dict_block.h"
 
-#define US_PER_MS 1000u
 #define CHAINS_PER_WORD 4u
 #define TRIAL_INDEX_JOBS 4u /* Size of an index whose predecessor was never used. */
 
@@ -90,7 +91,7 @@ bool jobs_get_details(const struct dict *dict, const uint8_t *block, const struc
 uint64_t jobs_due_us(const struct job *job, uint64_t started_us)
 {
     uint64_t min_us = job->phase == JOB_TAKEN && job->token < started_us ? started_us + JOBS_GRACE_US : 0;
-    return job->due_us > min_us ? job->due_us : min_us;
+    return MAX(job->due_us, min_us);
 }
 
 /** Marks the job as failed at the end of its lease. Its token changes predictably, so that a client that saw the failed
@@ -349,8 +350,7 @@ static enum dict_status eval_put(const struct jobs_step_input *view, const struc
     now_us += now_us == view->head.time_us; /* Keep the times distinct, so that jobs stay in order. */
     header.due_us = now_us + step->after_ms * US_PER_MS;
     change->job.number = step->number ? step->number : view->head.last + 1;
-    change->head =
-        (struct jobs_header){change->job.number > view->head.last ? change->job.number : view->head.last, now_us};
+    change->head = (struct jobs_header){MAX(change->job.number, view->head.last), now_us};
     jobs_encode_key(change->job.number, key);
     memcpy(change->value, &header, sizeof header);
     if (step->value.bytes > 0) /* An empty value may have NULL data. */

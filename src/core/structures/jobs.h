@@ -10,6 +10,7 @@
 #ifndef CORE_STRUCTURES_JOBS_H
 #define CORE_STRUCTURES_JOBS_H
 
+#include "base/minmax.h"
 #include "core/structures/job_index.h"
 #include "core/structures/job_records.h"
 
@@ -96,7 +97,7 @@ struct jobs_change {
 /** Returns the queue's current time, which is never before header->time_us. */
 static inline uint64_t jobs_now_us(const struct jobs_header *header, uint64_t now_us)
 {
-    return now_us > header->time_us ? now_us : header->time_us;
+    return MAX(now_us, header->time_us);
 }
 
 /** Encodes a job number as a key. */

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/le.h"
-
-#define US_PER_MS 1000u
+#include "base/minmax.h"
+#include "base/time_units.h"
 
 static uint64_t ms_rounded_up(uint64_t us)
 {
@@ -47,8 +47,8 @@ static __attribute__((noinline)) uint64_t replay_window(const struct dict_entry 
     for (const uint8_t *at = state->value.data + DICT_NUMBER_BYTES; at < end; at += DICT_WINDOW_RECORD_BYTES) {
         uint64_t time_us = le64_get(at), ahead_us = full_us > time_us ? full_us - time_us : 0;
         uint32_t count = le32_get(at + sizeof(uint64_t));
-        ahead_us += refill_time_us(period_us, count < limit ? count : limit, limit);
-        full_us = time_us + (ahead_us < period_us ? ahead_us : period_us);
+        ahead_us += refill_time_us(period_us, MIN(count, limit), limit);
+        full_us = time_us + MIN(ahead_us, period_us);
     }
     return full_us > now_us ? full_us - now_us : 0;
 }
@@ -102,7 +102,7 @@ static void add_record(struct sliding_window *window, uint64_t time_us, uint32_t
 static void load_bucket(struct sliding_window *window, const struct dict_entry *state, uint32_t limit)
 {
     uint64_t ahead_us = time_until_reset(state, window->period_us, window->end_us);
-    ahead_us = ahead_us < window->period_us ? ahead_us : window->period_us;
+    ahead_us = MIN(ahead_us, window->period_us);
     uint32_t count = (uint32_t)(((unsigned __int128)ahead_us * limit + window->period_us - 1) / window->period_us);
     uint64_t age_us = refill_time_us(window->period_us, count, limit) - ahead_us;
     if (count > 0)
@@ -121,7 +121,7 @@ static void load_window(struct sliding_window *window, const struct dict_step *s
     }
     const uint8_t *end = state->value.data + state->value.bytes;
     uint64_t newest_us = le64_get(end - DICT_WINDOW_RECORD_BYTES);
-    window->end_us = newest_us > now_us ? newest_us : now_us;
+    window->end_us = MAX(newest_us, now_us);
     for (const uint8_t *at = state->value.data + DICT_NUMBER_BYTES; at < end; at += DICT_WINDOW_RECORD_BYTES)
         add_record(window, le64_get(at), le32_get(at + sizeof(uint64_t)));
 }
@@ -211,7 +211,7 @@ uint64_t limiter_expiry_ms(const struct dict_step *step, const struct dict_entry
     bool shortens = le64_get(before->value.data) > before->version + step->period_ms * US_PER_MS;
     if (!shortens && guard_time_ms(before) == 0)
         return end_ms;
-    return before->expiry_ms > guard_end_min_ms ? before->expiry_ms : guard_end_min_ms;
+    return MAX(before->expiry_ms, guard_end_min_ms);
 }
 
 bool limiter_has_lost_calls(const struct dict_step *step, const struct dict_entry *state)

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#define US_PER_MS 1000u
+#include "base/time_units.h"
 
 void value_message_init(Mcomp__V1__Value *to, const struct dict_value *value)
 {

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/structures/reader.h"
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "core/structures/log_capacity.h"
 
 enum structure_status structure_count_block(struct structure_source source, const struct dict *dict, uint32_t block,
@@ -19,7 +21,7 @@ enum structure_status structure_count_block(struct structure_source source, cons
     bool is_valid = dict_parse_counts(dict, bytes, &stored);
     if (is_valid && reads_entries)
         is_valid = dict->attempts ? jobs_count_block(dict, bytes, time->now_us, time->started_us, &usage->jobs)
-                                  : dict_count_expired(dict, bytes, time->now_us / 1000, &expired);
+                                  : dict_count_expired(dict, bytes, time->now_us / US_PER_MS, &expired);
     if (!is_valid || expired.entries > stored.entries)
         return STRUCTURE_DAMAGED;
     usage->entries += stored.entries - expired.entries;
@@ -35,7 +37,7 @@ void structure_finish_count(const struct dict *dict, struct structure_usage *usa
     usage->room_bytes = (uint64_t)dict->blocks * DICT_BLOCK_BYTES;
     usage->entries /= dict->segments ? dict->segments : 1;
     /* The blocks may have been read at different times, so expired_bytes can exceed used_bytes. */
-    usage->used_bytes -= usage->expired_bytes < usage->used_bytes ? usage->expired_bytes : usage->used_bytes;
+    usage->used_bytes -= MIN(usage->expired_bytes, usage->used_bytes);
 }
 
 enum structure_status structure_read_log_block(struct structure_source source, const struct dict *dict, uint32_t block,
@@ -68,6 +70,6 @@ enum structure_status structure_count_log(struct structure_source source, const 
     if (!bytes)
         return STRUCTURE_UNREADABLE;
     usage->room_bytes = log_room_bytes(dict, le64_get(bytes));
-    usage->used_bytes = usage->used_bytes < usage->room_bytes ? usage->used_bytes : usage->room_bytes;
+    usage->used_bytes = MIN(usage->used_bytes, usage->room_bytes);
     return STRUCTURE_OK;
 }

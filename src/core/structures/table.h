@@ -4,6 +4,7 @@
 #ifndef CORE_STRUCTURES_TABLE_H
 #define CORE_STRUCTURES_TABLE_H
 
+#include "base/minmax.h"
 #include "core/structures/dict.h"
 #include "mcomp.pb-c.h"
 
@@ -13,9 +14,8 @@
 #define TABLE_FLOATS_MAX (3 * TABLE_WIDTH_MAX + 1) /* Weights and state of the longest row. */
 #define TABLE_INTEGER_BYTES 8u
 #define TABLE_TEXT_BYTES_MAX 1000u
-#define TABLE_SEGMENT_BYTES                                                                   \
-    DICT_VALUE_BYTES_MAX /* A longer row is cut into entries of this length, and a remainder. \
-                          */
+/* A longer row is cut into entries of this length, and a remainder. */
+#define TABLE_SEGMENT_BYTES DICT_VALUE_BYTES_MAX
 
 /* Limits of one request. */
 #define TABLE_PARTS_MAX 64u
@@ -88,7 +88,7 @@ static inline uint32_t table_count_segments(uint32_t bytes)
 static inline uint32_t table_segment_bytes(uint32_t bytes, uint32_t segment)
 {
     uint32_t left = bytes - segment * TABLE_SEGMENT_BYTES;
-    return left < TABLE_SEGMENT_BYTES ? left : TABLE_SEGMENT_BYTES;
+    return MIN(left, TABLE_SEGMENT_BYTES);
 }
 
 /* ---- ids ---- */

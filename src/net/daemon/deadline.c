@@ -15,7 +15,9 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/signals.h"
+#include "base/time_units.h"
 
 #define TICKS_PER_S 10u
 #define STALL_S 3u
@@ -51,7 +53,7 @@ static const char *read_task_file(long thread, const char *name, char text[TASK_
     snprintf(text, TASK_FILE_BYTES, "/proc/self/task/%ld/%s", thread, name);
     int fd = open(text, O_RDONLY | O_CLOEXEC);
     ssize_t bytes = fd < 0 ? 0 : read(fd, text, TASK_FILE_BYTES - 1);
-    text[bytes > 0 ? bytes : 0] = '\0';
+    text[MAX(bytes, 0)] = '\0';
     if (fd >= 0)
         close(fd);
     return text;
@@ -90,7 +92,7 @@ static uint64_t read_progress(void)
     struct timespec cpu = {0};
     if (deadline.is_work)
         (void)clock_gettime(deadline.main_clock, &cpu);
-    return deadline.progress + (uint64_t)cpu.tv_sec * 1000000000u + (uint64_t)cpu.tv_nsec;
+    return deadline.progress + (uint64_t)cpu.tv_sec * NS_PER_S + (uint64_t)cpu.tv_nsec;
 }
 
 /* ---- the thread ---- */

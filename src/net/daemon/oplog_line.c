@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "base/time_units.h"
 
 const char *via_text(uint16_t via, char text[VIA_TEXT_BYTES])
 {
@@ -35,14 +36,14 @@ static int append_name(char text[OPLOG_LINE_BYTES], int used, const char *key, c
 
 size_t oplog_line_format(const struct oplog_line *line, char text[OPLOG_LINE_BYTES])
 {
-    time_t seconds = (time_t)(line->utc_ns / 1000000000u);
+    time_t seconds = (time_t)(line->utc_ns / NS_PER_S);
     struct tm tm;
     char via[VIA_TEXT_BYTES];
     gmtime_r(&seconds, &tm);
     int n = snprintf(text, OPLOG_LINE_BYTES,
                      "%04d-%02d-%02dT%02d:%02d:%02d.%06uZ client=%s op=%s addr=0x%" PRIx64 " len=%" PRIu64 " status=%s",
                      tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec,
-                     (unsigned)(line->utc_ns % 1000000000u / 1000u), line->client, line->op, line->address,
+                     (unsigned)(line->utc_ns % NS_PER_S / NS_PER_US), line->client, line->op, line->address,
                      line->length, status_name(line->status));
     if (line->file)
         n += snprintf(text + n, OPLOG_LINE_BYTES - (size_t)n, " file=%s", line->file);

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+
 #define BUFFER_BYTES 16384u
 #define LINGER_S 2. /* how long to wait for the peer to close after we have sent everything */
 
@@ -48,7 +50,7 @@ static bool forward_data(struct relay_direction *direction, struct channel *from
         if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK)
             return false;
         direction->at = 0;
-        direction->end = n > 0 ? (size_t)n : 0;
+        direction->end = (size_t)MAX(n, 0);
         direction->eof = n == 0;
     }
     if (direction->at < direction->end) {
@@ -56,7 +58,7 @@ static bool forward_data(struct relay_direction *direction, struct channel *from
         n = channel_send(to, &part, 1);
         if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK)
             return false;
-        direction->at += n > 0 ? (size_t)n : 0;
+        direction->at += (size_t)MAX(n, 0);
     }
     if (direction->at == direction->end && direction->eof && !direction->eof_sent) {
         direction->eof_sent = true;

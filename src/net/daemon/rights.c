@@ -12,7 +12,9 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/name.h"
+#include "base/time_units.h"
 #include "config/addresses.h"
 #include "config/file_status.h"
 #include "config/patterns.h"
@@ -239,7 +241,7 @@ enum mcomp_status rights_impersonate(struct rights **out, const struct rights *s
     if (strcmp(user.grid, sender->identity.grid) != 0)
         return err_set(err, MCOMP_UNAUTHENTICATED, "%s belongs to the grid \"%s\": use a certificate of \"%s\"",
                        identity_text(&user, name), user.grid, sender->identity.grid);
-    if (expiry_s < clock_utc_ns() / 1000000000u)
+    if (expiry_s < clock_utc_ns() / NS_PER_S)
         return err_set(err, MCOMP_UNAUTHENTICATED, "the certificate %s of %s has expired: renew it with 'mcomp cert'",
                        serial, identity_text(&user, name));
     snprintf(user.serial, sizeof user.serial, "%s", serial);
@@ -503,7 +505,7 @@ static void format_required_ranges(const struct config_ranges *ranges, uint64_t 
         ((uint64_t)rules.config->max_regions / 16 + 1 + (rules.config->max_regions % 16 != 0)) * PAGE_BYTES;
     uint64_t limit = rules.config->segment_size / 16 / PAGE_BYTES * PAGE_BYTES;
     if (limit > DIRECTORY_BYTES_MAX && enlarged > DIRECTORY_BYTES_MAX) /* as in region_configured_slots() */
-        directory = end - (enlarged < limit ? enlarged : limit);
+        directory = end - MIN(enlarged, limit);
     if (from >= directory && to <= end) {
         from = directory;
         to = end;
@@ -651,7 +653,7 @@ static struct config_range find_run(const struct config_ranges *ranges, uint64_t
         if (range->to <= from)
             continue;
         if (inside)
-            return (struct config_range){range->from > from ? range->from : from, range->to};
+            return (struct config_range){MAX(range->from, from), range->to};
         if (range->from > from)
             return (struct config_range){from, range->from};
         from = range->to;

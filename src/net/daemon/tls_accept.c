@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/log_limit.h"
 #include "base/priority.h"
+#include "base/time_units.h"
 
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000) /* time limit for a handshake */
 #define LINGER_NS UINT64_C(2000000000)             /* time that a rejected peer gets to read the error */
@@ -445,7 +446,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         if (!handshake->lingering) {
             err_set(&reason, MCOMP_DEADLINE_EXCEEDED,
                     "connected, but did not finish the TLS handshake within %" PRIu64 " s",
-                    HANDSHAKE_TIMEOUT_NS / 1000000000u);
+                    HANDSHAKE_TIMEOUT_NS / NS_PER_S);
             log_rejection(acceptor, handshake, &reason);
         }
         close_handshake(handshake);

@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "net/wire/wire.h"
 
 #define INITIAL_INPUT_BYTES 4096u
@@ -17,8 +19,8 @@ enum mcomp_status blocking_wait(const struct channel *channel, short events, str
     struct pollfd fds[] = {{.fd = channel->fd, .events = events}, {.fd = limit.cancel_fd, .events = POLLIN}};
     for (;;) {
         uint64_t now_ns = clock_mono_ns();
-        uint64_t left_ms = now_ns < limit.deadline_ns ? (limit.deadline_ns - now_ns - 1) / 1000000u + 1 : 0;
-        int ready = poll(fds, 2, left_ms > INT32_MAX ? INT32_MAX : (int)left_ms);
+        uint64_t left_ms = now_ns < limit.deadline_ns ? (limit.deadline_ns - now_ns - 1) / NS_PER_MS + 1 : 0;
+        int ready = poll(fds, 2, (int)MIN(left_ms, INT32_MAX));
         if (ready > 0)
             return fds[1].revents ? err_set(err, MCOMP_CANCELLED, "cancelled") : MCOMP_OK;
         if (ready == 0 && left_ms <= INT32_MAX)

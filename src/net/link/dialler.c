@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/keep_alive.h"
+#include "base/minmax.h"
 #include "config/addresses.h"
 #include "net/link/connector.h"
 #include "net/link/resolver.h"
@@ -59,7 +60,7 @@ static void report_lost(struct dialler_conn *dial, const struct err *err)
     dial->state = DIAL_CLOSED;
     dial->failures++;
     dial->backoff_until_ns = clock_mono_ns() + dial->backoff_ns;
-    dial->backoff_ns = 2 * dial->backoff_ns < max_ns ? 2 * dial->backoff_ns : max_ns;
+    dial->backoff_ns = MIN(2 * dial->backoff_ns, max_ns);
     dialler->callbacks.lost(dialler->callbacks.arg, dial->node, &reported);
 }
 

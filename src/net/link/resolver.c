@@ -10,7 +10,9 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 
 #define RESOLVER_ADDRESSES_MAX 8u
 #define REFRESH_AFTER_NS 100000000u /* callers that do not wait start a lookup at most this often */
@@ -107,9 +109,9 @@ static void start_lookup_locked(struct host *host)
     host->is_running = true;
     host->started_ns = clock_mono_ns();
     clock_gettime(CLOCK_MONOTONIC, &host->wait_end);
-    long nanoseconds = host->wait_end.tv_nsec + RESOLVER_POLL_MS * 1000000L;
-    host->wait_end.tv_sec += nanoseconds / 1000000000;
-    host->wait_end.tv_nsec = nanoseconds % 1000000000;
+    uint64_t nanoseconds = host->wait_end.tv_nsec + RESOLVER_POLL_MS * NS_PER_MS;
+    host->wait_end.tv_sec += nanoseconds / NS_PER_S;
+    host->wait_end.tv_nsec = nanoseconds % NS_PER_S;
 }
 
 static void wait_briefly_locked(const struct host *host)
@@ -122,7 +124,7 @@ static void wait_briefly_locked(const struct host *host)
 static size_t copy_addresses(const struct address_list *list, struct sockaddr_storage *out, socklen_t *out_len,
                              size_t max)
 {
-    size_t count = list->count < max ? list->count : max;
+    size_t count = MIN(list->count, max);
     memcpy(out, list->address, count * sizeof *out);
     memcpy(out_len, list->bytes, count * sizeof *out_len);
     return count;
@@ -227,7 +229,7 @@ enum mcomp_status resolver_recall(const struct config_endpoint *endpoint, int ca
             start_lookup_locked(host);
         wait_briefly_locked(host);
         bool has_ended = !host->is_running || host->ended_ns >= begin_ns;
-        if (has_ended || clock_mono_ns() >= host->started_ns + RESOLVER_REFRESH_MS * UINT64_C(1000000))
+        if (has_ended || clock_mono_ns() >= host->started_ns + RESOLVER_REFRESH_MS * NS_PER_MS)
             *count = recall_locked(endpoint, out, out_len, max);
         if (*count > 0)
             return MCOMP_OK;
@@ -259,8 +261,7 @@ bool resolver_refresh(const struct config_endpoint *endpoint, bool may_wait, str
     if (!is_fresh && may_wait)
         wait_briefly_locked(host);
     *count = copy_addresses(&host->known, out, out_len, max);
-    return is_fresh || !host->is_running ||
-           clock_mono_ns() >= host->started_ns + RESOLVER_REFRESH_MS * UINT64_C(1000000);
+    return is_fresh || !host->is_running || clock_mono_ns() >= host->started_ns + RESOLVER_REFRESH_MS * NS_PER_MS;
 }
 
 uint32_t resolver_count_moves(const struct config_endpoint *endpoint)

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "net/tls/channel.h"
 #include "net/tls/internal.h"
 
@@ -131,7 +132,7 @@ enum mcomp_status certificate_check_dates(const struct peer_policy *policy, cons
     int64_t from_s = certificate_time_to_unix(X509_get0_notBefore(cert)),
             to_s = certificate_time_to_unix(X509_get0_notAfter(cert));
     uint64_t now_ns = clock_utc_ns();
-    int64_t now_s = (int64_t)(now_ns / 1000000000u);
+    int64_t now_s = (int64_t)(now_ns / NS_PER_S);
     if (now_s >= from_s && now_s <= to_s)
         return MCOMP_OK;
     bool is_ca = certificate_identity(&identity, cert, NULL) != MCOMP_OK; /* only CA certificates lack an identity */
@@ -148,12 +149,12 @@ enum mcomp_status certificate_check_dates(const struct peer_policy *policy, cons
         return err_set(
             err, MCOMP_UNAUTHENTICATED,
             "the certificate of %s is not valid before %s, and the clock of %s says %s: set the clock that is wrong",
-            text, clock_format_utc((uint64_t)from_s * 1000000000u, begin), here, now);
+            text, clock_format_utc((uint64_t)from_s * NS_PER_S, begin), here, now);
     err_set(err, MCOMP_UNAUTHENTICATED,
             "the certificate of %s expired at %s, and the clock of %s says %s: make a new one with '%s', unless "
             "the clock is "
             "wrong",
-            text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * 1000000000u : 0, end), here, now,
+            text, clock_format_utc(to_s > 0 ? (uint64_t)to_s * NS_PER_S : 0, end), here, now,
             format_reissue_command(&identity, command));
     enum reason reason = is_ca                            ? REASON_CA_EXPIRED
                          : identity.role == IDENTITY_NODE ? REASON_NODE_EXPIRED

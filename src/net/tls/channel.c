@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "net/tls/internal.h"
 #include "net/tls/records.h"
 
@@ -63,7 +64,7 @@ static bool reserve_output(struct channel_tls *tls, size_t bytes)
 {
     if (tls->out_capacity - tls->out_end >= bytes)
         return true;
-    size_t capacity = tls->out_end + (bytes > OUT_RETAINED_BYTES ? bytes : OUT_RETAINED_BYTES);
+    size_t capacity = tls->out_end + MAX(bytes, OUT_RETAINED_BYTES);
     uint8_t *larger = realloc(tls->out, capacity);
     if (!larger)
         return false;
@@ -99,7 +100,7 @@ static int bio_read(BIO *bio, char *to, int capacity)
         return -1;
     }
     do
-        n = recv(tls->fd, to, capacity > 0 ? (size_t)capacity : 0, MSG_DONTWAIT);
+        n = recv(tls->fd, to, (size_t)MAX(capacity, 0), MSG_DONTWAIT);
     while (n < 0 && errno == EINTR);
     tls->would_block = n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK);
     tls->full = n == capacity;
@@ -145,7 +146,7 @@ static int flush_batch(struct channel_tls *tls, bool more)
                          MSG_DONTWAIT | MSG_NOSIGNAL | (more ? MSG_MORE : 0));
         if (n < 0 && errno != EINTR)
             return -1;
-        tls->out_at += n > 0 ? (size_t)n : 0;
+        tls->out_at += (size_t)MAX(n, 0);
     }
     tls->out_at = tls->out_end = 0;
     return 0;
@@ -524,7 +525,7 @@ static bool read_ciphertext(struct channel_tls *tls)
         tls->may_block = false;
     } while (n < 0 && errno == EINTR);
     tls->full = n == (ssize_t)capacity;
-    tls->in_end += n > 0 ? (size_t)n : 0;
+    tls->in_end += (size_t)MAX(n, 0);
     tls->eof = n == 0 || (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK);
     tls->error = n < 0 && tls->eof ? errno : 0;
     return n > 0;
@@ -554,7 +555,7 @@ static size_t decrypt_record(struct channel_tls *tls, size_t bytes, uint8_t *to,
 static size_t consume_plaintext(struct channel_tls *tls, uint8_t *to, size_t capacity)
 {
     size_t bytes = tls->data_end - tls->data_at;
-    bytes = bytes < capacity ? bytes : capacity;
+    bytes = MIN(bytes, capacity);
     memcpy(to, tls->in + tls->data_at, bytes);
     tls->data_at += bytes;
     return bytes;
@@ -653,7 +654,7 @@ static void cursor_advance(struct send_cursor *cursor, uint8_t *to, size_t bytes
 {
     cursor->left -= bytes;
     while (bytes > 0) {
-        size_t here = cursor->part->iov_len - cursor->at, now = here < bytes ? here : bytes;
+        size_t here = cursor->part->iov_len - cursor->at, now = MIN(here, bytes);
         if (to && now)
             memcpy(to, (const uint8_t *)cursor->part->iov_base + cursor->at, now);
         to = to ? to + now : NULL;
@@ -679,7 +680,7 @@ static const uint8_t *cursor_peek(struct send_cursor *cursor, size_t bytes)
 /** Encrypts one record into the output buffer, which must have space for it. Returns false if out of memory. */
 static bool encrypt_record(struct channel_tls *tls, struct send_cursor *cursor)
 {
-    size_t bytes = cursor->left < RECORD_BYTES ? cursor->left : RECORD_BYTES;
+    size_t bytes = MIN(cursor->left, RECORD_BYTES);
     if (records_need_key_update(tls->records)) {
         size_t more = records_update_key(tls->records, tls->out + tls->out_end);
         if (more == 0)
@@ -697,7 +698,7 @@ static bool encrypt_record(struct channel_tls *tls, struct send_cursor *cursor)
 static bool encrypt_with_openssl(struct channel_tls *tls, struct send_cursor *cursor)
 {
     uint8_t staging[RECORD_BYTES];
-    size_t bytes = cursor->left < RECORD_BYTES ? cursor->left : RECORD_BYTES, written;
+    size_t bytes = MIN(cursor->left, RECORD_BYTES), written;
     const uint8_t *from = cursor_peek(cursor, bytes);
     tls->buffers = true;
     cursor_advance(cursor, from ? NULL : staging, bytes);

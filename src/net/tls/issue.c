@@ -14,11 +14,11 @@
 #include <unistd.h>
 
 #include "base/file_permissions.h"
+#include "base/time_units.h"
 #include "net/tls/internal.h"
 
-#define SERIAL_BYTES 16u /* length of a serial number; they are random, so no registry of them is needed */
-#define DAY_S 86400
-#define BACKDATE_S (-DAY_S) /* backdate certificates by a day, to tolerate clock skew */
+#define SERIAL_BYTES 16u        /* length of a serial number; they are random, so no registry of them is needed */
+#define BACKDATE_S (-S_PER_DAY) /* backdate certificates by a day, to tolerate clock skew */
 
 struct issuer {
     X509 *cert;    /* owned */

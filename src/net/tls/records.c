@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+
 enum { KIND_ALERT = 21, KIND_HANDSHAKE = 22, KIND_DATA = 23 }; /* record content types */
 enum { NEW_SESSION_TICKET = 4, KEY_UPDATE = 24 };              /* post-handshake message types */
 #define MESSAGE_HEADER_BYTES 4u
@@ -116,7 +118,7 @@ static enum record_kind handle_messages(struct record_layer *records, const uint
     enum record_kind result = bytes ? RECORD_CONTROL : fail_with_alert(records, SSL_AD_UNEXPECTED_MESSAGE);
     while (bytes > 0 && result == RECORD_CONTROL) {
         if (records->skip > 0) {
-            size_t now = records->skip < bytes ? records->skip : bytes;
+            size_t now = MIN(records->skip, bytes);
             records->skip -= (uint32_t)now;
             at += now;
             bytes -= now;

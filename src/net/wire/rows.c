@@ -2,6 +2,7 @@
 /** The codec of the requests on arrays: Rows, Update and Reduce. Generated code would copy the data of the first two,
  *  once on the I/O thread and again on the worker. */
 #include "base/le.h"
+#include "base/minmax.h"
 #include "net/wire/txn_fields.h"
 
 #define WORD_BYTES sizeof(uint64_t)
@@ -99,7 +100,7 @@ static const char *add_axes(struct wire_update *update, const struct update_fiel
 static bool build_update(struct wire_request *request, const struct update_fields *fields, struct arena *arena)
 {
     uint64_t count = fields->addresses.bytes / WORD_BYTES;
-    struct wire_txn *txn = txn_create(arena, count < MULTI_RANGES_MAX ? count : MULTI_RANGES_MAX, 0);
+    struct wire_txn *txn = txn_create(arena, MIN(count, MULTI_RANGES_MAX), 0);
     struct wire_update *update = arena_alloc(arena, sizeof *update);
     struct axes *axes = arena_alloc(arena, sizeof *axes);
     if (!txn || !update || !axes)

@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
 #include "server/conn/time_slices.h"
@@ -50,7 +51,7 @@ void conn_set_reply_position(struct conn *conn, size_t bytes, uint64_t position)
     if (position == UINT64_MAX)
         return;
     awaiting->known += bytes;
-    awaiting->position = position > awaiting->position ? position : awaiting->position;
+    awaiting->position = MAX(position, awaiting->position);
 }
 
 /** Allows all `bytes` of pending output to be sent. */
@@ -238,7 +239,7 @@ void conn_send_direct(struct conn *conn, const void *data, size_t bytes)
     size_t sent = conn->broken ? 0 : send_some(conn, parts, 2);
     io->out_used = 0;
     for (size_t i = 0; i < 2; i++) {
-        size_t skip = sent < parts[i].iov_len ? sent : parts[i].iov_len;
+        size_t skip = MIN(sent, parts[i].iov_len);
         sent -= skip;
         buffer_unsent(conn, (const uint8_t *)parts[i].iov_base + skip, parts[i].iov_len - skip);
     }

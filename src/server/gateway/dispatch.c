@@ -5,7 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "net/wire/arena.h"
 #include "server/gateway/call_counts.h"
 #include "server/gateway/decode.h"
@@ -40,7 +42,7 @@ static void refuse_unknown_method(struct grpc_stream *stream, const char *path)
  *  up. */
 static void set_deadline(struct rpc *rpc, uint32_t timeout_ms)
 {
-    uint32_t margin_ms = timeout_ms / 16 < REPLY_MARGIN_MS_MAX ? timeout_ms / 16 : REPLY_MARGIN_MS_MAX;
+    uint32_t margin_ms = MIN(timeout_ms / 16, REPLY_MARGIN_MS_MAX);
     rpc->has_own_deadline = timeout_ms != 0;
     if (rpc->has_own_deadline)
         rpc->deadline_ns = rpc->start_ns + (timeout_ms - margin_ms) * NS_PER_MS;

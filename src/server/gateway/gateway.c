@@ -7,6 +7,7 @@
 
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/signals.h"
 #include "base/unix_socket.h"
 #include "net/daemon/listener.h"
@@ -85,7 +86,7 @@ static enum mcomp_status create_transport(struct err *err)
     const struct config *config = gateway.config;
     uint64_t buffers = config->server.max_buffers / BUFFERS_DIVISOR;
     const struct http2_options options = {.max_connections = config->server.grpc ? config->server.max_connections : 0,
-                                          .max_buffers = buffers > BUFFERS_MIN ? buffers : BUFFERS_MIN,
+                                          .max_buffers = MAX(buffers, BUFFERS_MIN),
                                           .stall_timeout_ns = config->server.stall_timeout_ns,
                                           .idle_timeout_ns = config->server.idle_timeout_ns,
                                           .stats = &gateway.stats};

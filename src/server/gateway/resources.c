@@ -14,6 +14,7 @@
 #include "base/crc32c.h"
 #include "base/name.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "client/regions/range.h"
 #include "client/regions/strict_names.h"
 #include "client/structures/open.h"

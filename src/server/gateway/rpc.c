@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "server/gateway/call_counts.h"
 #include "server/gateway/rpc_internal.h"
 
@@ -90,7 +92,7 @@ bool rpc_admit_long_poll(struct rpc *rpc, int32_t wait_ms)
 
 uint32_t rpc_start_long_poll(struct rpc *rpc, uint32_t wait_ms)
 {
-    wait_ms = wait_ms < RPC_LONG_POLL_MS_MAX ? wait_ms : RPC_LONG_POLL_MS_MAX;
+    wait_ms = MIN(wait_ms, RPC_LONG_POLL_MS_MAX);
     if (rpc->deadline_ns == RPC_NO_DEADLINE)
         return wait_ms;
     if (!rpc->has_own_deadline) {
@@ -99,7 +101,7 @@ uint32_t rpc_start_long_poll(struct rpc *rpc, uint32_t wait_ms)
     }
     uint32_t left_ms = rpc_time_left_ms(rpc);
     uint32_t available_ms = left_ms - (left_ms / 4 < POLL_MARGIN_MS_MAX ? (left_ms + 3) / 4 : POLL_MARGIN_MS_MAX);
-    return wait_ms < available_ms ? wait_ms : available_ms;
+    return MIN(wait_ms, available_ms);
 }
 
 void rpc_start_timer(const struct rpc *rpc, ev_timer *timer, uint64_t delay_ns)
@@ -118,7 +120,7 @@ static bool charge(struct rpc *root, size_t bytes)
 {
     if (bytes > root->credit_bytes && root->stream && !grpc_stream_charge(root->stream, bytes - root->credit_bytes))
         return false;
-    root->credit_bytes -= bytes < root->credit_bytes ? bytes : root->credit_bytes;
+    root->credit_bytes -= MIN(bytes, root->credit_bytes);
     return true;
 }
 

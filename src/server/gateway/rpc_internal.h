@@ -10,7 +10,6 @@
 #include "server/gateway/user_clients.h"
 
 #define RPC_NO_DEADLINE UINT64_MAX
-#define NS_PER_MS UINT64_C(1000000)
 #define RPC_NO_MEMORY_TEXT \
     "the gateway has no memory left for this user: make fewer or smaller calls at a time, or raise server.max_buffers"
 

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "net/link/blocking.h"
 #include "net/link/lookup.h"
 #include "net/link/resolver.h"
@@ -20,7 +21,7 @@
 
 static struct blocking_limit deadline_after(uint32_t ms, int stop_fd)
 {
-    return (struct blocking_limit){clock_mono_ns() + ms * UINT64_C(1000000), stop_fd};
+    return (struct blocking_limit){clock_mono_ns() + ms * NS_PER_MS, stop_fd};
 }
 
 /** Reports a timeout or a stop as UNAVAILABLE. Returns any other status unchanged. */

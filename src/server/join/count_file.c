@@ -12,6 +12,7 @@
 #include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "base/log.h"
+#include "base/minmax.h"
 
 #define NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
 #define PATH_BYTES (CONFIG_PATH_BYTES + NAME_BYTES)
@@ -70,7 +71,7 @@ enum count_file_status count_file_read(const struct config *config, uint32_t nod
     enum count_file_status copy_status = read_copy(config->journal.directory, name, &copy);
     if (copy.count > contents->count)
         *contents = copy;
-    return copy_status > status ? copy_status : status;
+    return MAX(copy_status, status);
 }
 
 enum mcomp_status count_file_write(const struct config *config, uint32_t node, bool second,

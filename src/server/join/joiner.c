@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/signals.h"
 #include "base/test_defects.h"
 #include "config/addresses.h"
@@ -69,7 +70,7 @@ static void ask_process(struct tally *tally, Mcomp__Copies__V1__JoinNode *join, 
     char name[JOIN_TARGET_BYTES];
     enum mcomp_status code = join_call(target, join, joiner.stop_fd, &answer, &err);
     tally->silent_homes += code != MCOMP_OK && !target->second;
-    tally->node_count = answer.node_count > tally->node_count ? answer.node_count : tally->node_count;
+    tally->node_count = MAX(answer.node_count, tally->node_count);
     tally->joined_ns = target->node == self->node ? answer.joined_ns : tally->joined_ns;
     add_snapshot(tally, answer.snapshot_round, answer.snapshot_nodes);
     if (code != MCOMP_OK)

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/signals.h"
+#include "base/time_units.h"
 #include "net/daemon/notify.h"
 #include "net/daemon/rights.h"
 #include "net/link/stream.h"
@@ -95,7 +96,7 @@ static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)
     status.server = (char *)SERVER_NAME;
     status.has_tables = true;
     status.process_id = (uint64_t)getpid();
-    status.uptime_ms = (clock_mono_ns() - lobby->started_ns) / 1000000u;
+    status.uptime_ms = (clock_mono_ns() - lobby->started_ns) / NS_PER_MS;
     status.connections = lobby->count;
     status.secure = config->security.on;
     status.second_process = lobby->self->second;

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "base/text.h"
 #include "config/addresses.h"
@@ -87,7 +88,7 @@ enum mcomp_status membership_open(const struct member *member, struct err *err)
     if (code != MCOMP_OK)
         return code;
     state.stored_count = file.count > file.initial_nodes ? file.count : 0;
-    config_raise_node_count(config, found.node_count > state.stored_count ? found.node_count : state.stored_count);
+    config_raise_node_count(config, MAX(found.node_count, state.stored_count));
     state.joined_ns = file.joined_ns ? file.joined_ns : found.joined_ns;
     state.was_reset = state_file_was_reset(config, state_number);
     bool has_served = state_file_read(config->state, config->grid, state_number, &memory, &ignored) == STATE_FILE_VALID;

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "server/request/feed.h"
 #include "storage/journal/format.h"
 #include "storage/segment/changes/changes.h"
@@ -65,7 +66,7 @@ static void throttle_clients(struct segment *segment, uint64_t begin, uint64_t o
 static uint64_t max_backup_padding(const struct journal_base *base, uint64_t others)
 {
     uint64_t syncs = feed_request_count(base->feed) - base->first_request, records = others / SMALL_RECORD_BYTES;
-    return (syncs < records ? syncs : records) * JOURNAL_PAGE;
+    return MIN(syncs, records) * JOURNAL_PAGE;
 }
 
 /** Returns true if the base may wait for the clients' sake. It stops waiting well before they could use up the space
@@ -97,8 +98,7 @@ static void yield_to_clients(struct journal_base *base, uint64_t begin, uint64_t
     while (!feed_has_confirmed(base->feed, &ticket) && clock_mono_ns() < start_ns + SLICE_WAIT_NS &&
            may_pause(base, begin, own))
         pause_briefly(base);
-    uint64_t now_ns = clock_mono_ns(),
-             until_ns = now_ns + (now_ns - start_ns < SLICE_WAIT_NS ? now_ns - start_ns : SLICE_WAIT_NS);
+    uint64_t now_ns = clock_mono_ns(), until_ns = now_ns + MIN(now_ns - start_ns, SLICE_WAIT_NS);
     while (clock_mono_ns() < until_ns && may_pause(base, begin, own))
         pause_briefly(base);
 }

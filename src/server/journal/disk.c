@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/time_units.h"
 #include "net/daemon/deadline.h"
 #include "server/journal/sync_record.h"
 #include "server/journal/writer_internal.h"
@@ -108,7 +109,7 @@ void journal_writer_check_disk(struct journal_writer *writer)
     if (elapsed_ns > (stopping ? HANG_STOP_NS : HANG_NS) && !atomic_load(&writer->refuses_changes)) {
         struct err err;
         err_set(&err, MCOMP_UNAVAILABLE, "the disk of the journal has not answered for %" PRIu64 " s",
-                elapsed_ns / 1000000000u);
+                elapsed_ns / NS_PER_S);
         writer_report_failure(writer, &err);
     }
     if (stopping && atomic_load(&writer->refuses_changes))

@@ -3,15 +3,16 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "net/daemon/deadline.h"
 #include "server/journal/writer_internal.h"
 #include "storage/segment/changes/changes.h"
 
 #define FINISH_POLL_NS UINT64_C(1000000) /* interval for checking whether the jobs have finished */
-#define FORK_WAIT_NS                                                                                \
-    UINT64_C(1000000000) /* how long a resync waits for a stalled disk to clear JOURNAL_FLAG_FORKED \
-                          */
+/* how long a resync waits for a stalled disk to clear JOURNAL_FLAG_FORKED */
+#define FORK_WAIT_NS NS_PER_S
 
 /* ---- flags ---- */
 
@@ -101,7 +102,7 @@ struct journal_point journal_writer_durable_point(struct journal_writer *writer)
     if (stamp.history != writer->options.start.history)
         return (struct journal_point){0};
     uint64_t committed = journal_writer_committed(writer);
-    return (struct journal_point){stamp.history, committed < stamp.lsn ? committed : stamp.lsn};
+    return (struct journal_point){stamp.history, MIN(committed, stamp.lsn)};
 }
 
 /* ---- the fork ---- */

@@ -14,6 +14,7 @@
 #include "base/durable_file.h"
 #include "base/lock_guard.h"
 #include "base/system_time.h"
+#include "base/time_units.h"
 #include "storage/journal/filesystem.h"
 
 #define PAUSE_NS UINT64_C(10000000) /* Minimum interval between writes of the recorder's thread. */
@@ -79,7 +80,7 @@ bool sync_record_shows_overwrite(const struct persistent_state *state, const str
     /* A disk that ignores syncs can lose the block in a power cut, and such a journal must still start. So after a
      * reboot, the file must also have changed since. A wrong clock or a chown only decides whether the loss is
      * reported. */
-    uint64_t changed_ns = (uint64_t)file.st_ctim.tv_sec * 1000000000u + (uint64_t)file.st_ctim.tv_nsec;
+    uint64_t changed_ns = (uint64_t)file.st_ctim.tv_sec * NS_PER_S + (uint64_t)file.st_ctim.tv_nsec;
     return record.boot_id == system_boot_id() || changed_ns > record.time_ns + DISK_CACHE_NS;
 }
 

@@ -8,6 +8,7 @@
 #include "base/le.h"
 #include "base/limits.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "server/names/directory/cache.h"
 #include "storage/segment/txn/transaction.h"
 
@@ -169,7 +170,7 @@ static uint64_t highest_word(const uint8_t *stored)
 {
     uint64_t highest = 0;
     for (unsigned at = 0; at < LOCK_REGION_BYTES; at += ATOMIC_WORD_BYTES)
-        highest = le64_get(stored + at) > highest ? le64_get(stored + at) : highest;
+        highest = MAX(le64_get(stored + at), highest);
     return highest;
 }
 

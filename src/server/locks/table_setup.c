@@ -4,14 +4,14 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "client/regions/reclaim.h"
 #include "core/regions/lock_table.h"
 
 #define RECLAIM_WAIT_NS UINT64_C(2000000000)
 #define TABLE_BYTES_MAX (4u << 20)
-#define SEGMENT_DIVISOR                                                                          \
-    128u /* The table takes this fraction of a segment, but at least as much as a new directory. \
-          */
+/* The table takes this fraction of a segment, but at least as much as a new directory. */
+#define SEGMENT_DIVISOR 128u
 
 struct setup {
     const struct region_runner *runner;
@@ -67,7 +67,7 @@ static enum mcomp_status place_table(const struct region_call *call, struct setu
     uint64_t start = region_directory_start(directory), least = directory_bytes_for(directory->segment_bytes);
     uint64_t end = slots > directory->header.slots ? directory->grid_bytes - region_directory_bytes(slots) : start;
     uint64_t bytes = directory->segment_bytes / SEGMENT_DIVISOR / REGION_PAGE_BYTES * REGION_PAGE_BYTES;
-    bytes = bytes < least ? least : bytes < TABLE_BYTES_MAX ? bytes : TABLE_BYTES_MAX;
+    bytes = bytes < least ? least : MIN(bytes, TABLE_BYTES_MAX);
     setup->allowed = (struct region_span){end > bytes ? end - bytes : 0, end};
     enum mcomp_status status = create_table(call, bytes);
     setup->allowed = (struct region_span){0, start};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/migration/bounds.h"
 
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "core/structures/stored_length.h"
 #include "server/migration/engine.h"
@@ -108,7 +109,7 @@ uint32_t bounds_count_blocks(const struct executor *executor, uint64_t offset, c
         return dict->used;
     uint64_t bytes = stored_length_get(&stored, node->base + offset),
              blocks = bytes > dict->first ? (bytes - dict->first) / DICT_BLOCK_BYTES : 0;
-    return blocks < dict->used ? dict->used : blocks < dict->blocks ? (uint32_t)blocks : dict->blocks;
+    return blocks < dict->used ? dict->used : (uint32_t)MIN(blocks, dict->blocks);
 }
 
 /* ---- on the migration thread ---- */

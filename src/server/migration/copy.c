@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/le.h"
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/bounds.h"
@@ -23,7 +24,7 @@ enum mcomp_status part_copy_open(struct part_copy *copy, struct migration_contex
                                .address = plan->address,
                                .layout = dict_layout_of_copy(&part->dict, plan->bytes),
                                .token = token,
-                               .buffer_bytes = chunk_bytes < CHUNK_BYTES_MAX ? (uint32_t)chunk_bytes : CHUNK_BYTES_MAX};
+                               .buffer_bytes = (uint32_t)MIN(chunk_bytes, CHUNK_BYTES_MAX)};
     if (copy->layout.blocks < part->dict.used)
         return migration_fail(context, MCOMP_RESOURCE_EXHAUSTED, "the target is too short for its blocks");
     copy->page_writes = calloc(part->entry.info.bytes / PAGE_BYTES + 1, sizeof *copy->page_writes);

@@ -8,8 +8,10 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
 #include "client/regions/handle.h"
@@ -27,16 +29,15 @@
 #include "server/structures/structure_table.h"
 #include "storage/segment/txn/transaction.h"
 
-#define MS UINT64_C(1000000)
 /* Lifetime of a seal. It doubles whenever it was too short, so that a slow disk or network cannot prevent the
  * cutover. */
-#define SEAL_NS_MIN (100 * MS)
-#define SEAL_NS_MAX (3200 * MS)
-#define OPEN_NS (5 * MS) /* Time between two seals, in which the waiting requests run. */
+#define SEAL_NS_MIN (100 * NS_PER_MS)
+#define SEAL_NS_MAX (3200 * NS_PER_MS)
+#define OPEN_NS (5 * NS_PER_MS) /* Time between two seals, in which the waiting requests run. */
 /* Replaces OPEN_NS once per SEALING_NS, for multi-node transactions: they retry after up to 100 ms. */
-#define LONG_OPEN_NS (200 * MS)
-#define SEALING_NS (1000 * MS)
-#define LOCK_POLL_NS (MS / 5)
+#define LONG_OPEN_NS (200 * NS_PER_MS)
+#define SEALING_NS NS_PER_S
+#define LOCK_POLL_NS (NS_PER_MS / 5)
 #define FEW_PAGES 64u /* A pass that copied no more than this is not worth repeating before the seal. */
 #define MAGIC_BYTES 8u
 
@@ -252,8 +253,7 @@ bool migration_drain_writers(struct migration_context *context, const struct mig
     struct segment *segment = context->node->segment;
     uint64_t end = part->offset + part->entry.info.bytes;
     for (uint64_t at = part->offset, next; at < end && !DEFECT(NO_DRAIN); at = next) {
-        next =
-            (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES < end ? (at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES : end;
+        next = MIN((at / DICT_BLOCK_BYTES + 1) * DICT_BLOCK_BYTES, end);
         while (!is_quiet(segment, at, next - at)) {
             if (clock_mono_ns() > until_ns)
                 return false;
@@ -446,8 +446,8 @@ static void log_cutover(const struct migration *migration, uint64_t started_ns)
     char keys[256], size[UNITS_TEXT_BYTES];
     snprintf(keys, sizeof keys,
              "region=%s from=%#" PRIx64 " to=%#" PRIx64 " bytes=%" PRIu64 " duration_ms=%" PRIu64 " sealed_ms=%" PRIu64,
-             info->name, info->address, plan->address, plan->bytes, (now_ns - started_ns) / MS,
-             (now_ns - migration->sealed_at_ns) / MS);
+             info->name, info->address, plan->address, plan->bytes, (now_ns - started_ns) / NS_PER_MS,
+             (now_ns - migration->sealed_at_ns) / NS_PER_MS);
     log_line(LOG_INFO, "migration", "cutover", keys, "%s %s %s on node %" PRIu64, info->name,
              plan->is_split ? "was split, with a new part of" : "has moved to", units_format_bytes(plan->bytes, size),
              plan->address / migration->context->node->size);

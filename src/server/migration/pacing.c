@@ -2,6 +2,7 @@
 #include "server/migration/pacing.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "server/migration/shared.h"
 
 #define OWN_REQUESTS_MAX 16u /* per step; any more are those of clients */
@@ -16,7 +17,7 @@ void pacer_start(struct pacer *pacer)
 bool pacer_pause(struct pacer *pacer)
 {
     uint64_t pause_ns = 2 * (clock_mono_ns() - pacer->step_start_ns);
-    bool has_paused = migration_pause_unless_urgent(pacer->shared, pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX);
+    bool has_paused = migration_pause_unless_urgent(pacer->shared, MIN(pause_ns, PAUSE_NS_MAX));
     pacer->step_start_ns = clock_mono_ns();
     return has_paused;
 }

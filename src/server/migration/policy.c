@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "core/regions/reserve.h"
@@ -67,7 +68,7 @@ static enum mcomp_status extend(struct growth *growth, uint64_t min_bytes, uint6
     const struct mcomp_region_info *info = &growth->part->entry.info;
     if (!check_allowance(growth, min_bytes - info->bytes))
         return MCOMP_RESOURCE_EXHAUSTED;
-    uint64_t limit = growth->allowance < growth->quota_bytes ? growth->allowance : growth->quota_bytes;
+    uint64_t limit = MIN(growth->allowance, growth->quota_bytes);
     if (max_bytes - info->bytes > limit)
         max_bytes = info->bytes + limit / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
     enum mcomp_status status = migration_extend(growth->context, growth->part, min_bytes, max_bytes);
@@ -177,7 +178,7 @@ static enum mcomp_status lengthen_parts(struct growth *growth, uint64_t bytes)
         if (!split_are_siblings(growth->part, entry) || !split_is_much_shorter(entry->info.bytes, bytes) ||
             migration_read_part(context, entry, &part) != MCOMP_OK)
             continue;
-        uint64_t share = split_quota_share(context, &part), new_bytes = share < bytes ? share : bytes;
+        uint64_t share = split_quota_share(context, &part), new_bytes = MIN(share, bytes);
         if (!split_is_much_shorter(entry->info.bytes, new_bytes))
             continue;
         enum mcomp_status status = move(&step, new_bytes);
@@ -268,9 +269,7 @@ static enum mcomp_status move_beside_raw_data(struct growth *growth, const struc
 {
     uint64_t bytes = growth->part->entry.info.bytes,
              reach = dict_default_reach(&growth->part->dict, bytes, growth->context->node->size);
-    uint64_t new_bytes = demand->min_bytes             ? demand->min_bytes
-                         : longer_by(bytes, 1) < reach ? longer_by(bytes, 1)
-                                                       : reach;
+    uint64_t new_bytes = demand->min_bytes ? demand->min_bytes : MIN(longer_by(bytes, 1), reach);
     growth->tolerates_raw_data = true;
     return bytes < new_bytes && new_bytes <= reach ? move(growth, new_bytes) : MCOMP_RESOURCE_EXHAUSTED;
 }
@@ -283,7 +282,7 @@ static enum mcomp_status use_up_quota(struct growth *growth)
     if (left == 0)
         return MCOMP_RESOURCE_EXHAUSTED;
     growth->has_met_quota = false; /* If this fails too, it is for lack of memory. */
-    return extend_or_move(growth, bytes + DICT_BLOCK_BYTES, bytes + (step < left ? step : left));
+    return extend_or_move(growth, bytes + DICT_BLOCK_BYTES, bytes + MIN(step, left));
 }
 
 /** Returns true if the demand is for a step that does not fit. After a refusal, clients request a length. That gets a
@@ -450,12 +449,12 @@ static void describe_lack(const struct growth *growth, const struct space_demand
     lack->fills_node = lack->copy_bytes > context->node->size && !may_split(growth);
     for (uint32_t node = 0; node < lack->usable_nodes; node++)
         limit += region_free_bytes(&context->directory, node);
-    limit = growth->allowance < limit ? growth->allowance : limit;
-    limit = growth->quota_bytes < limit ? growth->quota_bytes : limit;
+    limit = MIN(growth->allowance, limit);
+    limit = MIN(growth->quota_bytes, limit);
     /* The siblings of a split dictionary's part will need as much. */
     uint64_t wanted =
         hash_range_is_set(growth->part->dict.range) || demand->min_bytes ? lack->copy_bytes : longer_by(info->bytes, 2);
-    lack->max_bytes = limit < lack->min_bytes ? 0 : wanted - info->bytes < limit ? wanted - info->bytes : limit;
+    lack->max_bytes = limit < lack->min_bytes ? 0 : MIN(wanted - info->bytes, limit);
 }
 
 enum mcomp_status policy_meet_demand(struct migration_context *context, const struct space_demand *demand,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/migration/quotas.h"
 
+#include "base/minmax.h"
 #include "config/patterns.h"
 #include "net/daemon/rights.h"
 
@@ -22,7 +23,7 @@ struct quota_usage migration_get_free_quota(const struct migration_context *cont
             continue;
         uint32_t used = quota_get_usage(user, &context->directory).names,
                  names = used < user->max_names ? user->max_names - used : 0;
-        left.names = names < left.names ? names : left.names;
+        left.names = MIN(names, left.names);
     }
     rights_release_config(config);
     return left;

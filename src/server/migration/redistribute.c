@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/bounds.h"
 #include "server/migration/policy.h"
@@ -93,7 +94,7 @@ static enum segment_outcome move_next_slots(struct redistribution *work, uint32_
 static bool use_all_blocks(void *owner, struct dict *dict, const uint8_t *region)
 {
     const struct redistribution *work = owner;
-    dict->used = dict->used > work->blocks ? dict->used : work->blocks;
+    dict->used = MAX(dict->used, work->blocks);
     return bounds_has_block(&work->mover.lookup, region, work->blocks - 1);
 }
 

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/time_units.h"
 #include "core/structures/event_log.h"
 #include "server/migration/bounds.h"
 #include "server/structures/long_value/long_value_garbage.h"
@@ -47,7 +48,7 @@ static enum step_result run_scrub(struct segment_step *step, const uint8_t *byte
         !dict.cache)
         return STEP_DONE;
     if (dict.is_log ? !rewrite_log_block(full.from_block, clean)
-                    : dict_rewrite_block(&dict, &full, lookup->now_us / 1000, &context->compaction) != DICT_DONE) {
+                    : dict_rewrite_block(&dict, &full, lookup->now_us / US_PER_MS, &context->compaction) != DICT_DONE) {
         dict_lookup_set_damaged(lookup->executor, offset, lookup->err);
         return STEP_NOTHING;
     }

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/le.h"
+#include "base/minmax.h"
 #include "server/migration/shared.h"
 #include "server/structures/dict_lookup.h"
 
@@ -26,7 +27,7 @@ enum segment_outcome seal_remove_if_stale(const struct executor *executor, const
         return SEGMENT_DONE;
     uint64_t expiry_ns = migration_seal_expiry_ns(node->migration, le64_get(header + DICT_SEAL_AT));
     if (clock_mono_ns() < expiry_ns) {
-        *retry_ns = expiry_ns < *retry_ns ? expiry_ns : *retry_ns;
+        *retry_ns = MIN(expiry_ns, *retry_ns);
         return SEGMENT_DONE;
     }
     uint64_t address = node->base + structure->offset;

@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "core/structures/dict.h"
 #include "server/recovery/restore_gate.h"
 #include "server/request/waiting.h"
@@ -220,7 +222,7 @@ static struct demand_record *choose_record_locked(struct migration_shared *share
         bool has_waiters = is_waited_for(record->demand.need),
              best_has_waiters = best && is_waited_for(best->demand.need);
         if (record->due_ns > now_ns)
-            *wake_ns = record->due_ns < *wake_ns ? record->due_ns : *wake_ns;
+            *wake_ns = MIN(record->due_ns, *wake_ns);
         else if (!best || has_waiters > best_has_waiters ||
                  (has_waiters == best_has_waiters && record->due_ns < best->due_ns))
             best = record;
@@ -377,7 +379,7 @@ void migration_report_wait(struct migration_shared *shared, const Mcomp__V1__Par
         return;
     _Atomic uint64_t *latest_ns =
         &shared->awaited_until_ns[(part->address - shared->node->base) / DICT_BLOCK_BYTES][tolerates_drop];
-    until_ns += wait_ms * UINT64_C(1000000) / 2; /* time for the client's next request */
+    until_ns += wait_ms * NS_PER_MS / 2; /* time for the client's next request */
     uint64_t seen_ns = atomic_load(latest_ns);
     while (seen_ns < until_ns && !atomic_compare_exchange_weak(latest_ns, &seen_ns, until_ns))
         continue;
@@ -496,7 +498,7 @@ void migration_end_seal(struct migration_shared *shared)
     Mcomp__V1__MigrationStatus *status = &shared->status.message;
     pthread_mutex_lock(&shared->lock);
     uint64_t duration_ns = clock_mono_ns() - shared->sealed_ns;
-    status->sealed_ns_max = duration_ns > status->sealed_ns_max ? duration_ns : status->sealed_ns_max;
+    status->sealed_ns_max = MAX(duration_ns, status->sealed_ns_max);
     shared->seal = 0;
     pthread_mutex_unlock(&shared->lock);
     waiting_notify_migration(shared->node->waiting);

@@ -2,6 +2,8 @@
 #include "server/migration/slot_mover.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "core/structures/dict_layout.h"
 #include "net/daemon/rights.h"
 #include "server/migration/seal.h"
@@ -13,12 +15,12 @@
 #include "server/structures/long_value/long_value_claims.h"
 #include "server/structures/structure_clock.h"
 
-#define MS UINT64_C(1000000)
-#define SLICE_NS (4 * MS)
-#define YIELD_NS (4 * MS) /* Pause for readers that have waited, or for a transaction that has locked a block. */
+#define SLICE_NS (4 * NS_PER_MS)
+/* Pause for readers that have waited, or for a transaction that has locked a block. */
+#define YIELD_NS (4 * NS_PER_MS)
 #define BLOCKED_SLICES_MAX 250u
 #define RECORDED_SLICE_BYTES (UINT64_C(1) << 20) /* What a slice may add to the backlog of a journal or backup. */
-#define BACKLOG_WAIT_NS (1000 * MS)
+#define BACKLOG_WAIT_NS NS_PER_S
 
 void slot_mover_init(struct slot_mover *mover, const struct node *node, const struct migration_part *part, void *owner)
 {
@@ -105,7 +107,7 @@ static enum step_result run_move(struct segment_step *step, const uint8_t *bytes
                                            .to_reads = get_reads(mover, mover->to)};
     const struct dict_slot_move move = {mover->slot, mover->end_slot, mover->fill_percent, mover->may_evict};
     if (mover->from >= dict.used || mover->to >= dict.used ||
-        dict_move_slots(&dict, &blocks, &move, mover->lookup.now_us / 1000, moved) != DICT_DONE)
+        dict_move_slots(&dict, &blocks, &move, mover->lookup.now_us / US_PER_MS, moved) != DICT_DONE)
         return STEP_NOTHING;
     size_t word_bytes = (size_t)moved->words * DICT_WORD_BYTES;
     if (memcmp(region + dict_slot_offset(moved->slot), moved->word, word_bytes) != 0)
@@ -181,7 +183,7 @@ enum segment_outcome slot_mover_set_counts(struct slot_mover *mover, block_count
 enum segment_outcome slot_mover_read_table(struct slot_mover *mover, uint32_t *block, uint32_t *count)
 {
     const struct dict *dict = &mover->lookup.dict;
-    *count = dict->slots - mover->slot < *count ? dict->slots - mover->slot : *count;
+    *count = MIN(dict->slots - mover->slot, *count);
     enum segment_outcome outcome =
         segment_read(mover->lookup.executor->node->segment, mover->structure.offset + dict_slot_offset(mover->slot),
                      (uint64_t)*count * DICT_WORD_BYTES, block, true);
@@ -260,5 +262,5 @@ void slot_mover_wait_for_backlog(const struct migration_context *context)
     const struct feed_ticket ticket = feed_request_all(feed, feed_position(feed), false);
     uint64_t until_ns = clock_mono_ns() + BACKLOG_WAIT_NS;
     while (!feed_has_confirmed(feed, &ticket) && clock_mono_ns() < until_ns && !migration_is_stopping(context->shared))
-        migration_pause(context->shared, MS);
+        migration_pause(context->shared, NS_PER_MS);
 }

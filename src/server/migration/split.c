@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "core/regions/reserve.h"
 #include "core/structures/dict_long.h"
 #include "server/migration/peers.h"
@@ -36,8 +37,8 @@ uint64_t split_part_bytes(const struct region_directory *directory)
     uint64_t reserved = region_directory_reserve(directory) + 2 * REGION_PART_ALIGNMENT;
     uint64_t usable = directory->segment_bytes > reserved ? directory->segment_bytes - reserved : 0,
              parts = PARTS_PER_GRID / count_nodes(directory);
-    parts = parts < PARTS_PER_NODE_MAX ? parts : PARTS_PER_NODE_MAX;
-    parts = parts < usable / PART_BYTES_MIN ? parts : usable / PART_BYTES_MIN;
+    parts = MIN(parts, PARTS_PER_NODE_MAX);
+    parts = MIN(parts, usable / PART_BYTES_MIN);
     return usable / (parts ? parts : 1) / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
 }
 
@@ -71,7 +72,7 @@ static uint64_t count_largest_key(struct sample *sample)
     qsort(sample->owner, sample->pieces, sizeof *sample->owner, compare_owners);
     for (uint32_t i = 0; i < sample->pieces; i++) {
         run = i > 0 && sample->owner[i] == sample->owner[i - 1] ? run + 1 : 1;
-        most = run > most ? run : most;
+        most = MAX(run, most);
     }
     return most * DICT_PIECE_BYTES;
 }
@@ -87,7 +88,7 @@ static bool is_filled_to(struct migration_context *context, const struct migrati
     struct structure_usage usage = {0};
     struct structure_time time;
     struct sample *sample = calloc(1, sizeof *sample);
-    uint32_t samples = dict->used < SAMPLED_BLOCKS ? dict->used : SAMPLED_BLOCKS, counted = 0;
+    uint32_t samples = MIN(dict->used, SAMPLED_BLOCKS), counted = 0;
     if (sample && structure_clock_read(&reader, &structure, &time) == SEGMENT_DONE) {
         const struct structure_count_time when = {.now_us = time.now_us, .may_expire = !time.is_unused};
         for (uint32_t i = 0; i < samples; i++) {
@@ -257,8 +258,8 @@ static uint32_t count_new_places(const struct migration_context *context, const 
 {
     const struct quota_usage left = migration_get_free_quota(context, part);
     uint32_t places = count_places(&context->directory, part, bytes, NULL);
-    places = left.names < places ? left.names : places;
-    return left.bytes / bytes < places ? (uint32_t)(left.bytes / bytes) : places;
+    places = MIN(left.names, places);
+    return (uint32_t)MIN(left.bytes / bytes, places);
 }
 
 static uint64_t count_hashes(struct hash_range range)
@@ -286,7 +287,7 @@ static uint64_t count_all_places(const struct migration_context *context, const 
                                  const struct region_parts *parts, uint64_t bytes)
 {
     uint64_t places = (sum_lengths(parts) + bytes / 2) / bytes + count_new_places(context, part, bytes);
-    return places < REGION_DICT_PARTS_MAX ? places : REGION_DICT_PARTS_MAX;
+    return MIN(places, REGION_DICT_PARTS_MAX);
 }
 
 /** Returns how many parts, including this one, have at least 7/8 of its hashes per byte, and are therefore about as
@@ -371,7 +372,7 @@ uint64_t split_even_length(const struct migration_context *context, const struct
     uint64_t places = count_all_places(context, part, &parts, bytes);
     for (uint32_t i = 0; i < parts.count; i++) {
         uint64_t shares = count_shares(parts.entry[i]->range, places);
-        needed += shares > 1 ? shares : 1;
+        needed += MAX(shares, 1);
     }
     /* The spare places cost no quota. A reserve of it is left for the user's other structures, and for the parts that
      * fill first. */
@@ -380,8 +381,8 @@ uint64_t split_even_length(const struct migration_context *context, const struct
     uint64_t affordable = (quota_blocks - quota_blocks / REGION_RESERVE_DIVISOR) / (needed ? needed : 1);
     uint64_t spare = (needed + SPARE_DIVISOR - 2) / (SPARE_DIVISOR - 1);
     /* Each node needs a spare place, to move its parts around. */
-    needed += spare > count_nodes(directory) ? spare : count_nodes(directory);
-    uint64_t low = bytes / DICT_BLOCK_BYTES, high = 2 * low < affordable ? 2 * low : affordable;
+    needed += MAX(spare, count_nodes(directory));
+    uint64_t low = bytes / DICT_BLOCK_BYTES, high = MIN(2 * low, affordable);
     while (low < high) {
         uint64_t middle = (low + high + 1) / 2;
         if (count_places(directory, part, middle * DICT_BLOCK_BYTES, base_name) >= needed)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "base/units.h"
 #include "client/regions/epochs.h"
@@ -72,7 +73,7 @@ static uint64_t find_used_in_stripe(struct segment *segment, uint64_t from, uint
 {
     uint8_t page[PAGE_BYTES];
     for (uint64_t at = from, length; at < to; at += length) {
-        length = to - at < sizeof page ? to - at : sizeof page;
+        length = MIN(to - at, sizeof page);
         if (segment_read(segment, at, length, page, true) != SEGMENT_DONE)
             return at;
         if (page[0] == 0 && memcmp(page, page + 1, length - 1) == 0)
@@ -92,7 +93,7 @@ static uint64_t find_used_locally(struct migration_context *context, uint64_t fr
     for (uint64_t at = from - node->base, end; at < to - node->base; at = end) {
         uint64_t stripe = at / DICT_BLOCK_BYTES;
         struct segment_writes writes;
-        end = (stripe + 1) * DICT_BLOCK_BYTES < to - node->base ? (stripe + 1) * DICT_BLOCK_BYTES : to - node->base;
+        end = MIN((stripe + 1) * DICT_BLOCK_BYTES, to - node->base);
         bool is_whole = end - at == DICT_BLOCK_BYTES;
         if (is_whole) {
             segment_get_writes(node->segment, at, DICT_BLOCK_BYTES, 0, &writes);

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/name.h"
+#include "base/time_units.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/balance.h"
 #include "server/migration/bounds.h"
@@ -21,13 +22,12 @@
 #include "server/recovery/restore_gate.h"
 #include "server/recovery/survey.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define TICK_NS SECOND_NS /* After this long without a demand, the thread does its periodic work and disconnects. */
-#define STOP_GRACE_NS SECOND_NS
-#define CLEAN_UP_RETRY_NS (5 * SECOND_NS)
+#define TICK_NS NS_PER_S /* After this long without a demand, the thread does its periodic work and disconnects. */
+#define STOP_GRACE_NS NS_PER_S
+#define CLEAN_UP_RETRY_NS (5 * NS_PER_S)
 #define REQUEST_TIMEOUT_MS 5000u
-#define BALANCE_NS (10 * SECOND_NS)     /* Time between two checks that find nothing to send to added nodes. */
-#define BUSY_PAUSE_NS (SECOND_NS / 500) /* Pause between two slices of background work. */
+#define BALANCE_NS (10 * NS_PER_S)     /* Time between two checks that find nothing to send to added nodes. */
+#define BUSY_PAUSE_NS (NS_PER_S / 500) /* Pause between two slices of background work. */
 
 struct migration_thread {
     pthread_t thread;

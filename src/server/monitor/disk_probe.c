@@ -18,6 +18,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "server/council/files.h"
 #include "server/council/raft/consensus.h"
@@ -217,7 +218,7 @@ bool disk_probe_start(const struct config *config, uint32_t node, bool second)
     pid_t pid = fork();
     if (pid == 0)
         run_child();
-    child = pid > 0 ? pid : 0;
+    child = MAX(pid, 0);
     (void)periodic_start(&supervisor); /* Without it, disk_probe_fill() still reports a dead child. */
     return true;
 }

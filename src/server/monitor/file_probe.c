@@ -7,7 +7,9 @@
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "config/access_hash.h"
 #include "config/addresses.h"
 #include "config/file_status.h"
@@ -189,6 +191,6 @@ void file_probe_fill_access(Mcomp__V1__StatusResult *status)
         return;
     status->access_hash = in_effect.hash;
     status->file_access_hash = (on_disk.hash + (uint32_t)ca_hash) | 1u;
-    status->access_age_ms = (clock_mono_ns() - changed_ns) / 1000000u;
-    status->revocations = in_effect.revocations < on_disk.revocations ? in_effect.revocations : on_disk.revocations;
+    status->access_age_ms = (clock_mono_ns() - changed_ns) / NS_PER_MS;
+    status->revocations = MIN(in_effect.revocations, on_disk.revocations);
 }

@@ -5,6 +5,7 @@
 #include <netinet/tcp.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "copies.pb-c.h"
 #include "net/wire/wire.h"
 
@@ -27,7 +28,7 @@ static enum mcomp_status send_query(struct channel *channel, const char *grid, s
     request.ask = &ask;
     ask.command = MCOMP__COPIES__V1__ASK__COMMAND__COMMAND_QUERY;
     ask.grid = (char *)grid;
-    ask.padding = (ProtobufCBinaryData){(size_t)(segment < SEGMENT_BYTES_MAX ? segment : SEGMENT_BYTES_MAX), padding};
+    ask.padding = (ProtobufCBinaryData){(size_t)MIN(segment, SEGMENT_BYTES_MAX), padding};
     const size_t excess =
         wire_message_frame_bytes(&request.base) + (channel->tls ? TLS_RECORD_OVERHEAD_BYTES : 0) - ask.padding.len;
     ask.padding.len -= excess < ask.padding.len ? excess : 0;

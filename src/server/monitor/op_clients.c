@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "net/daemon/oplog_line.h"
 #include "server/conn/conn.h"
 #include "server/conn/io_thread.h"
@@ -67,7 +68,7 @@ static bool add_client(struct connected_user *user, void *arg)
     client->supports_growth = true; /* Hello requires it */
     client->grpc = user->is_grpc;
     client->via = (char *)(uintptr_t)via_text(user->client.via, entry->via);
-    client->connected_ms = (listing->now_ns - user->since_ns) / 1000000u;
+    client->connected_ms = (listing->now_ns - user->since_ns) / NS_PER_MS;
     client->requests = (uint32_t)stat_get(&user->requests);
     fill_traffic(&entry->total, &user->traffic);
     fill_traffic(&entry->rate, &user->meter.rate);

@@ -9,6 +9,7 @@
 #include <sys/statvfs.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "config/addresses.h"
 #include "core/regions/place.h"
@@ -152,7 +153,7 @@ static bool probe_peers(const struct node *self, struct peer_result *peers, uint
     bool is_open = loop && dialler_open(&probe.dialler, self->config, LOOKUP_SERVERS, loop, HELLO_REPLY_BYTES, &calls,
                                         &ignored) == MCOMP_OK;
     if (is_open)
-        run_probe(&probe, (timeout_ms < PROBE_MAX_MS ? timeout_ms : PROBE_MAX_MS) / 1000.);
+        run_probe(&probe, MIN(timeout_ms, PROBE_MAX_MS) / 1000.);
     dialler_close(&probe.dialler);
     if (loop)
         ev_loop_destroy(loop);

@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "base/minmax.h"
+
 #define MAP_CELLS_MAX 65536u
 #define CELL_REPLY_BYTES 25u    /* One 64-bit and three 32-bit varints. */
 #define PAGE_METADATA_BYTES 16u /* Metadata read from the segment per page. */
@@ -49,7 +51,7 @@ enum execute_result run_map(const struct executor *executor, const struct wire_r
     if (!writes || !page_stats)
         return reply_fail_memory(node, request, reply);
     for (uint64_t i = 0; i < cells; i++) {
-        uint64_t bytes = left < query->cell_bytes ? left : query->cell_bytes;
+        uint64_t bytes = MIN(left, query->cell_bytes);
         struct segment_writes cell;
         bool has_prepared_write = segment_may_be_written(node->segment, offset, bytes);
         segment_get_writes(node->segment, offset, bytes, query->since_round, &cell);

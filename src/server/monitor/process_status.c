@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "net/tls/context.h"
 
@@ -46,7 +47,7 @@ void process_status_fill(Mcomp__V1__StatusResult *status)
         struct identity self;
         tls_context_get_identity(tls, &self);
         status->secure = true;
-        status->certificate_end_s = self.not_after_s > 0 ? (uint64_t)self.not_after_s : 0;
+        status->certificate_end_s = (uint64_t)MAX(self.not_after_s, 0);
         status->ca_end_s = tls_context_get_ca_expiry(tls);
     }
     LOCK_GUARD(&council.lock);

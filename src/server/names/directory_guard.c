@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "core/regions/format.h"
 #include "server/locks/cells.h"
 #include "server/locks/lock_rights.h"
@@ -56,8 +57,8 @@ static bool mask_hidden_bytes(const struct segment_filter *filter, const struct 
          at += REGION_ENTRY_BYTES) {
         uint64_t hidden_from =
             at + count_visible_bytes(view, at, at < from ? stored - (from - at) : stored + (at - from));
-        uint64_t hidden_to = to < at + REGION_ENTRY_BYTES ? to : at + REGION_ENTRY_BYTES;
-        hidden_from = hidden_from < from ? from : hidden_from;
+        uint64_t hidden_to = MIN(to, at + REGION_ENTRY_BYTES);
+        hidden_from = MAX(hidden_from, from);
         if (hidden_from >= hidden_to)
             continue;
         must_fail = true;

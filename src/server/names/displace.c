@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "server/migration/engine.h"
 #include "server/names/log_budget.h"
 
@@ -19,7 +20,7 @@ static struct region_span span_of(const struct region_entry *entry)
 
 static uint64_t count_overlap(struct region_span a, struct region_span b)
 {
-    uint64_t from = a.from > b.from ? a.from : b.from, to = a.to < b.to ? a.to : b.to;
+    uint64_t from = MAX(a.from, b.from), to = MIN(a.to, b.to);
     return to > from ? to - from : 0;
 }
 

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "net/daemon/rights.h"
 #include "server/migration/engine.h"
@@ -28,8 +29,8 @@
 #define PACE_NS UINT64_C(10000000)
 #define BURST 16u                     /* this many such fetches may run without a pause */
 #define OUTAGE_NS UINT64_C(400000000) /* the directory's node counts as down after this long without a response */
-#define CONNECTIONS_DIVISOR \
-    4u /* without patterns, polling may take this fraction of the directory node's connections */
+/* without patterns, polling may take this fraction of the directory node's connections */
+#define CONNECTIONS_DIVISOR 4u
 #define REASON_BYTES 240u
 
 struct name_fetcher {
@@ -310,7 +311,7 @@ static void run_fetch(struct name_fetcher *fetcher)
     uint64_t now_ns = clock_mono_ns();
     fetcher->poll_ns = is_outdated ? now_ns : now_ns + POLL_NS;
     if (is_fruitless)
-        fetcher->paced_ns = (fetcher->paced_ns > now_ns ? fetcher->paced_ns : now_ns) + PACE_NS;
+        fetcher->paced_ns = MAX(fetcher->paced_ns, now_ns) + PACE_NS;
 
     pthread_mutex_lock(&fetcher->lock);
     if (is_outdated)

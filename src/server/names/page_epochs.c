@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 
 #define STAMP_STEP 2u /* what a new epoch adds to segment_reading() */
 
@@ -62,7 +63,7 @@ uint64_t page_epochs_get_stamp(const struct page_epochs *epochs, uint64_t offset
     uint64_t stamp = atomic_load(&epochs->floor);
     for (uint64_t page = offset / PAGE_BYTES; length && page * PAGE_BYTES < offset + length; page++) {
         uint64_t renewed = atomic_load_explicit(&epochs->page[page], memory_order_relaxed);
-        stamp = renewed > stamp ? renewed : stamp;
+        stamp = MAX(renewed, stamp);
     }
     return stamp;
 }

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/minmax.h"
 #include "base/units.h"
 #include "config/patterns.h"
 #include "core/regions/lock_table.h"
@@ -29,8 +30,8 @@ struct quota_usage quota_count_new_regions(uint64_t length, uint32_t count)
 uint64_t quota_limit_default_length(const struct config_user *user, uint64_t bytes)
 {
     uint64_t limit = user->quota / QUOTA_DIVISOR / DICT_BLOCK_BYTES * DICT_BLOCK_BYTES;
-    limit = limit < DEFAULT_BYTES_MIN ? DEFAULT_BYTES_MIN : limit;
-    return bytes < limit ? bytes : limit;
+    limit = MAX(limit, DEFAULT_BYTES_MIN);
+    return MIN(bytes, limit);
 }
 
 struct quota_usage quota_get_usage(const struct config_user *user, const struct region_directory *directory)
@@ -63,7 +64,7 @@ uint64_t quota_get_free_bytes(const struct config_user *users, size_t user_count
         uint64_t left = patterns_match(&users[i].names, region_name)
                             ? bytes_left(&users[i], quota_get_usage(&users[i], directory))
                             : UINT64_MAX;
-        least = left < least ? left : least;
+        least = MIN(left, least);
     }
     return least;
 }

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/minmax.h"
 #include "server/migration/shared.h"
 #include "server/names/region_change.h"
 
@@ -214,7 +215,7 @@ static enum mcomp_status choose_default_length(struct change *change, const stru
     list_excluded(change, directory, NULL);
     uint64_t free_bytes = region_rules_count_free_bytes(directory, node, &change->excluded),
              most = default_length_max(change);
-    uint64_t expected = dict_default_length(free_bytes) < most ? dict_default_length(free_bytes) : most;
+    uint64_t expected = MIN(dict_default_length(free_bytes), most);
     bool is_log = region_is_log_name(change->grant.name);
     uint64_t small = is_log ? LOG_SMALL_BYTES : DICT_SMALLEST_BYTES;
     bool migrates;
@@ -434,8 +435,7 @@ static struct region_spec get_spec(const struct change *change)
                                  ? DICT_SMALLEST_BYTES
                                  : dict_small_length(dict_default_length(change->config->segment_size), true);
     return (struct region_spec){.bytes = request->length ? request->length : default_bytes,
-                                .alignment =
-                                    request->alignment > REGION_PAGE_BYTES ? request->alignment : REGION_PAGE_BYTES,
+                                .alignment = MAX(request->alignment, REGION_PAGE_BYTES),
                                 .node = request->node_plus_one ? request->node_plus_one - 1 : MCOMP_NO_NODE};
 }
 

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "config/patterns.h"
 
 #define RESERVED_SLOTS_MAX 48u     /* at the end of the directory, for administrators and migrations */
@@ -199,7 +200,7 @@ enum mcomp_status region_rules_check_entry(const struct region_grant *grant, con
 enum mcomp_status region_rules_check_slot(const struct rights *rights, uint32_t slots, uint32_t slot, struct err *err)
 {
     uint32_t reserved = slots / RESERVED_SLOTS_DIVISOR;
-    reserved = reserved < RESERVED_SLOTS_MAX ? reserved : RESERVED_SLOTS_MAX;
+    reserved = MIN(reserved, RESERVED_SLOTS_MAX);
     if (!rights->user || slot < slots - reserved)
         return MCOMP_OK;
     return err_set(err, MCOMP_RESOURCE_EXHAUSTED,
@@ -319,8 +320,8 @@ uint64_t region_rules_count_free_bytes(const struct region_directory *directory,
             entry++;
         }
         if (next.from > at)
-            free_bytes += (next.from < area.to ? next.from : area.to) - at;
-        at = next.to > at ? next.to : at;
+            free_bytes += MIN(next.from, area.to) - at;
+        at = MAX(next.to, at);
     }
     return free_bytes;
 }

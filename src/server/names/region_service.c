@@ -7,6 +7,8 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "server/conn/tenants.h"
 #include "server/locks/table_setup.h"
 #include "server/names/directory/enlarge.h"
@@ -15,25 +17,22 @@
 #include "server/recovery/survey.h"
 #include "server/request/reply.h"
 
-#define MILLISECOND_NS UINT64_C(1000000)
-#define SECOND_NS (1000 * MILLISECOND_NS)
-
 #define QUEUED_PER_TENANT_MAX 1024u
 #define RUNNING_PER_TENANT_MAX 8u
 #define RUNNING_SHARED_MAX 16u /* Beyond this many changes, only a tenant that has none running may start one, ... */
 #define RUNNING_MAX 64u        /* ... up to this many. */
 
 /* A change runs alone for this long. It doubles with each conflict, so that a slow change finishes, too. */
-#define HEAD_START_NS (100 * MILLISECOND_NS)
+#define HEAD_START_NS (100 * NS_PER_MS)
 #define HEAD_START_MAX_NS (16 * HEAD_START_NS)
 #define REQUEST_TIMEOUT_MS 5000u /* for each request to a node */
 #define REPLY_MARGIN_MS 400u     /* A request to a node times out up to this long before the client does. */
 /* After a node timed out, changes that need it fail at once for this long, which empties the queues of them. */
-#define SILENT_NODE_NS SECOND_NS
-#define IDLE_NS SECOND_NS                   /* The client is closed after this long without a change. */
-#define SWEEP_NS (5 * SECOND_NS)            /* Time between two sweeps. */
-#define LOCK_TABLE_RETRY_NS (5 * SECOND_NS) /* Longer than the pause of a client that repeats a request. */
-#define STOP_GRACE_NS SECOND_NS
+#define SILENT_NODE_NS NS_PER_S
+#define IDLE_NS NS_PER_S                   /* The client is closed after this long without a change. */
+#define SWEEP_NS (5 * NS_PER_S)            /* Time between two sweeps. */
+#define LOCK_TABLE_RETRY_NS (5 * NS_PER_S) /* Longer than the pause of a client that repeats a request. */
+#define STOP_GRACE_NS NS_PER_S
 #define REFRESH_NS_PER_ENTRY UINT64_C(20000) /* Far more than a fetch of a name table takes for each entry. */
 #define YIELD_NS_PER_ENTRY UINT64_C(10000)   /* Several times what another process needs to read and decode an entry. */
 
@@ -201,9 +200,9 @@ static uint32_t choose_timeout_ms(const struct job *job)
     uint64_t now_ns = clock_mono_ns();
     if (!job->deadline_ns)
         return REQUEST_TIMEOUT_MS;
-    uint64_t ms = 1 + (job->deadline_ns > now_ns ? (job->deadline_ns - now_ns) / MILLISECOND_NS : 0);
-    ms -= ms / 4 < REPLY_MARGIN_MS ? ms / 4 : REPLY_MARGIN_MS;
-    return ms < REQUEST_TIMEOUT_MS ? (uint32_t)ms : REQUEST_TIMEOUT_MS;
+    uint64_t ms = 1 + (job->deadline_ns > now_ns ? (job->deadline_ns - now_ns) / NS_PER_MS : 0);
+    ms -= MIN(ms / 4, REPLY_MARGIN_MS);
+    return (uint32_t)MIN(ms, REQUEST_TIMEOUT_MS);
 }
 
 /** Returns true if a request of the node's own client failed, so that the change may succeed when it is repeated. */
@@ -367,7 +366,7 @@ static uint64_t reap_jobs(struct region_service *service)
     for (struct job *job = TAILQ_FIRST(&service->running), *next; job; job = next) {
         next = TAILQ_NEXT(job, link);
         if (!job->is_done) {
-            alone_until_ns = job->alone_until_ns > alone_until_ns ? job->alone_until_ns : alone_until_ns;
+            alone_until_ns = MAX(job->alone_until_ns, alone_until_ns);
             continue;
         }
         pthread_join(job->thread, NULL);

@@ -3,6 +3,8 @@
 
 #include <stddef.h>
 
+#include "base/minmax.h"
+
 /* a rollback that loses more than this needs the operator: a node was down while others continued */
 #define MAX_ROLLBACK_NS UINT64_C(10000000000)
 
@@ -167,7 +169,7 @@ static bool is_common_time(const struct decide_node *nodes, uint32_t count, uint
         const struct decide_mark *mark = find_mark(&nodes[i], time_ns);
         if (!mark)
             return false;
-        *later_ns = mark->later_ns > *later_ns ? mark->later_ns : *later_ns;
+        *later_ns = MAX(mark->later_ns, *later_ns);
     }
     return true;
 }

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "net/link/dialler.h"
 #include "server/recovery/lost_memory.h"
 #include "server/txn/txn_peers.h"
@@ -281,7 +282,7 @@ static void check_replayed_journal(struct lost_memory *lost, uint64_t replayed_n
 static uint64_t choose_retry_ns(const struct lost_memory *lost, const struct snapshot_evidence *evidence)
 {
     uint32_t groups = evidence->stalled / QUERIES_PER_RETRY;
-    uint64_t stall_ns = STALL_RETRY_NS * (groups < STALLED_GROUPS_MAX ? groups : STALLED_GROUPS_MAX);
+    uint64_t stall_ns = STALL_RETRY_NS * MIN(groups, STALLED_GROUPS_MAX);
     return RETRY_NS * (1 + evidence->missing / QUERIES_PER_RETRY) + stall_ns / 2 +
            stall_ns * lost->node / config_node_count(lost->config);
 }

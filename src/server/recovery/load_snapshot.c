@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/signals.h"
 #include "restore/image.h"
 #include "storage/snapshot/file.h"
@@ -21,13 +22,13 @@ static enum mcomp_status load_all(struct segment *segment, const struct config *
                                   struct image *image, struct err *err)
 {
     uint64_t k = config->segment_size;
-    uint64_t piece = config->server.max_message < PIECE_BYTES ? config->server.max_message : PIECE_BYTES;
+    uint64_t piece = MIN(config->server.max_message, PIECE_BYTES);
     uint8_t *buf = malloc(piece);
     if (!buf)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the restore");
     enum mcomp_status code = MCOMP_OK;
     for (uint64_t offset = 0; code == MCOMP_OK && offset < k; offset += piece) {
-        uint64_t length = k - offset < piece ? k - offset : piece;
+        uint64_t length = MIN(k - offset, piece);
         code = image_read(image, node * k + offset, length, buf, err);
         if (code == MCOMP_OK) {
             enum segment_outcome outcome = segment_write(segment, WRITER, offset, length, buf, true);
@@ -46,7 +47,7 @@ enum mcomp_status load_snapshot_verify(struct snapshot_reader *reader, const cha
     uint64_t size = snapshot_reader_grid_bytes(reader);
     enum mcomp_status code = MCOMP_OK;
     for (uint64_t at = 0; code == MCOMP_OK && at < size; at += VERIFY_BYTES) {
-        code = snapshot_reader_check(reader, at, size - at < VERIFY_BYTES ? size - at : VERIFY_BYTES, err);
+        code = snapshot_reader_check(reader, at, MIN(size - at, VERIFY_BYTES), err);
         if (code == MCOMP_OK && signals_stop_pending())
             code = err_set(err, MCOMP_ABORTED, "the process was asked to stop");
     }

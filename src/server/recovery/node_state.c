@@ -6,7 +6,9 @@
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "core/snapshot/number.h"
 #include "server/monitor/process_status.h"
 #include "storage/segment/node_count.h"
@@ -15,7 +17,7 @@
  * without this file starts from the clock. So reservations start small, to keep the numbers from passing the clock. */
 #define LOCK_NUMBERS_AHEAD_MAX (UINT64_C(1) << 22)
 #define HUNG_NS UINT64_C(5000000000) /* locks stop waiting for a write that has taken this long */
-#define LOSS_REPORT_NS (86400 * UINT64_C(1000000000))
+#define LOSS_REPORT_NS NS_PER_DAY
 
 void node_state_open(struct persistent_state *state, const struct config *config, uint32_t node)
 {
@@ -206,7 +208,7 @@ bool node_state_abandon_erased(struct persistent_state *state, uint32_t round)
         return false;
     /* A new number also overrides an earlier rollback, whose file would otherwise stay in use. */
     uint32_t known = (uint32_t)state->contents.rollback.round;
-    state->contents.rollback = (struct rollback){0, round_number_after(round > known ? round : known, 0)};
+    state->contents.rollback = (struct rollback){0, round_number_after(MAX(round, known), 0)};
     if (has_valid_file(state))
         request_write_locked(state);
     return true;

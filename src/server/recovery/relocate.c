@@ -12,6 +12,7 @@
 #include "base/crc32c.h"
 #include "base/durable_file.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "client/regions/epochs.h"
 #include "client/regions/reclaim.h"
 #include "mcomp_txn.h"
@@ -234,7 +235,7 @@ static bool is_zero(const uint8_t *data, size_t bytes)
 static uint64_t get_chunk_bytes(const struct relocation *work)
 {
     uint64_t chunk = mcomp_max_message(work->call.grid) / 2;
-    return chunk < CHUNK_BYTES ? chunk : CHUNK_BYTES;
+    return MIN(chunk, CHUNK_BYTES);
 }
 
 /** Copies a part from the image, except for its header, which it returns. Writing that makes the part valid. */
@@ -250,7 +251,7 @@ static enum mcomp_status copy_part(struct relocation *work, const struct region_
         return fail(work, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     enum mcomp_status status = MCOMP_OK;
     for (uint64_t at = span.from + DICT_HEADER_BYTES; at < span.to && status == MCOMP_OK; at += chunk) {
-        uint64_t bytes = span.to - at < chunk ? span.to - at : chunk;
+        uint64_t bytes = MIN(span.to - at, chunk);
         if (work->plan->stopped(work->plan->arg))
             status = fail(work, MCOMP_CANCELLED, "interrupted");
         else if (image_read(work->image, at, bytes, buffer, &err) != MCOMP_OK)
@@ -306,7 +307,7 @@ static void record_move(struct relocation *work, struct region_span span)
     struct err err;
     enum mcomp_status status = err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     for (uint64_t at = span.from + DICT_HEADER_BYTES; chunks && buffer && at < span.to; at += chunk) {
-        uint32_t bytes = (uint32_t)(span.to - at < chunk ? span.to - at : chunk);
+        uint32_t bytes = (uint32_t)MIN(span.to - at, chunk);
         status = image_read(work->image, at, bytes, buffer, &err);
         if (status != MCOMP_OK)
             break;

@@ -14,6 +14,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "storage/segment/futex.h"
 #include "storage/segment/gate.h"
 #include "storage/segment/node_count.h"
@@ -457,7 +458,7 @@ static const char *format_lost_reason(struct restore_gate *gate, uint32_t lost_s
         text, RESTORE_REASON_BYTES,
         "the node lost its memory (a reboot, or /dev/shm was emptied; found at %s) and refuses requests until its "
         "data is restored: %s",
-        clock_format_utc((uint64_t)lost_s * 1000000000u, when),
+        clock_format_utc((uint64_t)lost_s * NS_PER_S, when),
         status[0] ? status : "it will ask the other nodes what they have");
     if (length >= (int)RESTORE_STATUS_BYTES) /* Clients would cut off the remedy. */
         snprintf(text, RESTORE_REASON_BYTES, "the node lost its memory and refuses requests: %s", status);
@@ -505,7 +506,7 @@ void restore_gate_fill_status(struct restore_gate *gate, Mcomp__V1__StatusResult
     pthread_mutex_unlock(&gate->lock);
     uint32_t lost_s = segment_lost_s(gate->segment);
     bool lost = lost_s && state == SEGMENT_RESTORE_PART && !alive;
-    result->lost_ns = (uint64_t)lost_s * 1000000000u;
+    result->lost_ns = (uint64_t)lost_s * NS_PER_S;
     result->restore_state = begun                               ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_BEGUN
                             : lost                              ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_LOST
                             : state == SEGMENT_RESTORE_PART     ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_PART

@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "base/durable_file.h"
 #include "base/le.h"
+#include "base/minmax.h"
 #include "restore/parts.h"
 #include "server/recovery/state_file.h"
 
@@ -32,7 +33,7 @@ enum mcomp_status saved_names_write(const struct config *config, uint64_t segmen
     /* The unused slots of an enlarged directory are left out. */
     size_t whole = directory->grid_bytes - region_directory_start(directory),
            length = region_directory_bytes(directory->header.used);
-    length = length > DIRECTORY_BYTES_MAX ? length : whole < DIRECTORY_BYTES_MAX ? whole : DIRECTORY_BYTES_MAX;
+    length = length > DIRECTORY_BYTES_MAX ? length : MIN(whole, DIRECTORY_BYTES_MAX);
     uint8_t *encoded = region_directory_encode(directory), *bytes = encoded ? malloc(length + TRAILER_BYTES) : NULL;
     enum mcomp_status code;
     if (bytes) {

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "server/journal/comparison.h"
 #include "server/journal/follower.h"
 #include "server/journal/evidence.h"
@@ -108,7 +109,7 @@ enum mcomp_status backup_journal_connect(struct backup_journal *self, const Mcom
     if (!is_backup && disk_probation_remaining_ns(&self->probation, clock_mono_ns()) > 0)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "its disk has failed recently, and must first work for %" PRIu64 " s",
-                       self->probation.length_ns / 1000000000u);
+                       self->probation.length_ns / NS_PER_S);
     if (journal_follower_is_attaching(self->node.writer))
         return err_set(err, MCOMP_UNAVAILABLE, "it is still preparing its journal");
     self->start = start ? (struct journal_stamp){.history = start->history,

@@ -11,7 +11,9 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/random.h"
+#include "base/time_units.h"
 #include "server/replication/difference.h"
 #include "server/request/feed.h"
 #include "storage/segment/changes/changes.h"
@@ -171,7 +173,7 @@ static bool compare_stripes(struct pass *pass)
             add_mismatch(pass, stripes.stripe[i]);
         requests = feed_request_count(options->feed);
         const uint64_t pause_ns = requests == earlier_requests ? 0 : PAUSE_FACTOR * (clock_mono_ns() - begin_ns);
-        if (!pause_pass(pass, pause_ns < PAUSE_MAX_NS ? pause_ns : PAUSE_MAX_NS))
+        if (!pause_pass(pass, MIN(pause_ns, PAUSE_MAX_NS)))
             return false;
     }
     return true;
@@ -190,7 +192,7 @@ static bool run_pass(struct pass *pass)
             return false;
     }
     snprintf(keys, sizeof keys, "differing_bytes=%" PRIu64 " repaired_bytes=%" PRIu64 " took_ms=%" PRIu64,
-             pass->difference.bytes, pass->repaired_bytes, (clock_mono_ns() - begin_ns) / 1000000);
+             pass->difference.bytes, pass->repaired_bytes, (clock_mono_ns() - begin_ns) / NS_PER_MS);
     log_line(LOG_INFO, "compare", "result", keys, "%s",
              pass->difference.bytes > 0 ? "the copies are not equal"
              : pass->repairs            ? "an operator has chosen this copy, and the other one now equals it"
@@ -325,7 +327,7 @@ void comparer_fill_status(struct comparer *comparer, Mcomp__V1__StatusResult *st
     if (comparer->has_result) {
         comparison->state = comparer->is_equal ? MCOMP__V1__COPY_COMPARISON__STATE__STATE_EQUAL
                                                : MCOMP__V1__COPY_COMPARISON__STATE__STATE_DIFFERENT;
-        comparison->age_ms = (clock_mono_ns() - comparer->completed_ns) / 1000000;
+        comparison->age_ms = (clock_mono_ns() - comparer->completed_ns) / NS_PER_MS;
     } else if (comparer->backup == COMPARER_UNSUPPORTED) {
         comparison->state = MCOMP__V1__COPY_COMPARISON__STATE__STATE_UNSUPPORTED;
     } else if (status->copies > 1) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/replication/disk_watch.h"
 
+#include "base/minmax.h"
 #include "base/test_defects.h"
 
 /* While a sync of the primary has taken this long, the partner's disk does not count as hung. */
@@ -18,7 +19,7 @@
 static uint32_t count_grace_checks(uint64_t sync_ns)
 {
     uint64_t checks = GRACE_SYNCS * sync_ns / DISK_WATCH_CHECK_NS;
-    return checks < GRACE_CHECKS_MAX ? (uint32_t)checks : GRACE_CHECKS_MAX;
+    return (uint32_t)MIN(checks, GRACE_CHECKS_MAX);
 }
 
 enum disk_verdict disk_watch_check(struct disk_watch *watch, const struct disk_sample *sample)
@@ -48,8 +49,7 @@ void disk_probation_report_failure(struct disk_probation *probation, uint64_t no
     if (probation->length_ns == 0 || now_ns >= probation->until_ns + FORGIVEN_NS)
         probation->length_ns = PROBATION_FIRST_NS;
     else if (now_ns >= probation->until_ns)
-        probation->length_ns =
-            2 * probation->length_ns < PROBATION_LAST_NS ? 2 * probation->length_ns : PROBATION_LAST_NS;
+        probation->length_ns = MIN(2 * probation->length_ns, PROBATION_LAST_NS);
     probation->until_ns = now_ns + probation->length_ns;
 }
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/time_units.h"
 #include "server/gateway/gateway.h"
 #include "server/journal/comparison.h"
 #include "server/replication/failover.h"
@@ -176,7 +177,7 @@ static enum mcomp_status start_serving(struct failover *failover, struct err *er
     metrics_set_server(failover->listeners.metrics, server);
     metrics_set_standby_journal(failover->listeners.metrics, NULL, false);
     snprintf(keys, sizeof keys, "entry=%" PRIu64 " reign=%016" PRIx64 " took_us=%" PRIu64, row->entry,
-             row->primary_epoch, (clock_mono_ns() - begin_ns) / 1000);
+             row->primary_epoch, (clock_mono_ns() - begin_ns) / NS_PER_US);
     log_line(LOG_INFO, "copies", "serve", keys, "serving node %" PRIu32 " of grid \"%s\" on %s, %s", options->node,
              options->config->grid, options->listen_at->text, row->has_backup ? "with a backup" : "alone");
     return MCOMP_OK;
@@ -202,7 +203,7 @@ static void stop_serving(struct failover *failover)
     failover->stamp = failover->server->journal.stamp;
     free(failover->server);
     failover->server = NULL;
-    snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / 1000);
+    snprintf(keys, sizeof keys, "took_us=%" PRIu64, (clock_mono_ns() - begin_ns) / NS_PER_US);
     log_line(LOG_INFO, "copies", "stop", keys, "this process does not serve the node any more");
     deadline_end_change();
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/replication/partner_address.h"
 
+#include "base/time_units.h"
 #include "net/link/resolver.h"
 
 enum address_state partner_address_check(struct partner_address *partner, const struct config_endpoint *home,
@@ -11,7 +12,7 @@ enum address_state partner_address_check(struct partner_address *partner, const 
     uint32_t moves = resolver_count_moves(home);
     if (partner->start_id != row->start_id[COUNCIL_HOME]) {
         partner->start_id = row->start_id[COUNCIL_HOME];
-        partner->settled_ns = now_ns + ADDRESS_SETTLE_S * UINT64_C(1000000000);
+        partner->settled_ns = now_ns + ADDRESS_SETTLE_S * NS_PER_S;
     }
     if (!row->has_backup || now_ns < partner->settled_ns)
         return moves == partner->settled_moves ? ADDRESS_UNCHANGED : ADDRESS_NEW;

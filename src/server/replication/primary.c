@@ -22,6 +22,7 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/priority.h"
 #include "base/test_defects.h"
 #include "server/journal/detached.h"
@@ -611,7 +612,7 @@ static void connection_lost_cb(void *arg, const struct err *err)
     if (!alone && primary->pause_ns > PAUSE_HELD_NS)
         primary->pause_ns = PAUSE_HELD_NS;
     primary->reconnect_ns = clock_mono_ns() + primary->pause_ns;
-    primary->pause_ns = 2 * primary->pause_ns < PAUSE_LAST_NS ? 2 * primary->pause_ns : PAUSE_LAST_NS;
+    primary->pause_ns = MIN(2 * primary->pause_ns, PAUSE_LAST_NS);
     ev_async_send(primary->loop, &primary->wake);
 }
 

@@ -11,7 +11,9 @@
 #include "base/clock.h"
 #include "base/lock_guard.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/random.h"
+#include "base/time_units.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/segment.h"
 
@@ -71,9 +73,9 @@ static uint64_t compute_pause_ns(const struct resync *resync, uint64_t took_ns, 
     uint64_t all = resync->stripes, followed = atomic_load(&resync->replicated_stripes),
              left = followed < all ? all - followed : 0;
     uint64_t scaled_ns = took_ns * PAUSE_FACTOR * left / all * left / all;
-    uint64_t most_ns = changes * PAUSE_PER_WRITE_NS > took_ns ? changes * PAUSE_PER_WRITE_NS : took_ns;
-    most_ns = most_ns < PAUSE_MAX_NS ? most_ns : PAUSE_MAX_NS;
-    return scaled_ns < most_ns ? scaled_ns : most_ns;
+    uint64_t most_ns = MAX(changes * PAUSE_PER_WRITE_NS, took_ns);
+    most_ns = MIN(most_ns, PAUSE_MAX_NS);
+    return MIN(scaled_ns, most_ns);
 }
 
 /** If clients wrote during the step, waits for the copy to catch up and then pauses. Returns false if the resync was
@@ -96,7 +98,7 @@ static bool compare_stripes(struct resync *resync)
     uint64_t key = random_nonzero();
     struct err err;
     for (uint32_t first = 0; first < resync->stripes; first += COMPARE_BATCH) {
-        uint32_t count = resync->stripes - first < COMPARE_BATCH ? resync->stripes - first : COMPARE_BATCH;
+        uint32_t count = MIN(resync->stripes - first, COMPARE_BATCH);
         begin_step(resync);
         /* before sending, since resync_mark_differing() decrements it */
         atomic_fetch_add(&resync->replicated_stripes, count);
@@ -171,7 +173,7 @@ static void run_resync(struct resync *resync)
     pthread_mutex_unlock(&resync->lock);
     resync->recorded(resync->arg);
     snprintf(keys, sizeof keys, "stripes=%" PRIu32 " sent=%" PRIu32 " took_ms=%" PRIu64, resync->stripes, sent,
-             (clock_mono_ns() - begin_ns) / 1000000);
+             (clock_mono_ns() - begin_ns) / NS_PER_MS);
     log_line(LOG_INFO, "copies", "fill", keys, "sending the final changes to the second copy");
 }
 
@@ -198,7 +200,7 @@ uint64_t resync_progress_bytes(const struct resync *resync)
 {
     uint64_t size = segment_size(resync->segment),
              part = size / resync->stripes * atomic_load(&resync->replicated_stripes);
-    return atomic_load(&resync->comparing) ? 0 : part < size ? part : size;
+    return atomic_load(&resync->comparing) ? 0 : MIN(part, size);
 }
 
 /* ---- called on the replication thread ---- */

@@ -2,6 +2,7 @@
 #include "server/request/admission.h"
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "server/locks/cells.h"
 #include "server/names/name_check.h"
 #include "server/names/name_fetcher.h"
@@ -127,7 +128,7 @@ static bool check_pacing(const struct wire_request *request, struct reply *reply
         return true;
     }
     if (requested_wait_ms(request) && !reply->wait.until_ns) /* The delay counts toward that wait. */
-        reply->wait.until_ns = clock_mono_ns() + requested_wait_ms(request) * UINT64_C(1000000);
+        reply->wait.until_ns = clock_mono_ns() + requested_wait_ms(request) * NS_PER_MS;
     reply->wait.kind = WAIT_SLOTS;
     reply->wait.slots = slots;
     verdict->result = EXECUTED_WAIT;

@@ -2,6 +2,7 @@
 #include "server/request/job_wait.h"
 
 #include "base/clock.h"
+#include "base/time_units.h"
 
 void job_wait_set_condition(struct wait_condition *wait, uint64_t location, const struct job_wakeup *wakeup)
 {
@@ -9,7 +10,7 @@ void job_wait_set_condition(struct wait_condition *wait, uint64_t location, cons
     wait->kind = WAIT_JOB;
     wait->job = (struct job_wait){.location = location,
                                   .page_writes = wakeup->page_writes,
-                                  .due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + delay_us * 1000};
+                                  .due_ns = wakeup->due_us == 0 ? 0 : clock_mono_ns() + delay_us * NS_PER_US};
 }
 
 /** Handles a take whose session has ended. Its client is told so only if a job is ready, so that idle workers do not

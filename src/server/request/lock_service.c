@@ -9,6 +9,8 @@
 #include "base/clock.h"
 #include "base/le.h"
 #include "base/lock_guard.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "core/locks/lockmgr.h"
 #include "server/conn/io_thread.h"
 #include "server/locks/lock_rights.h"
@@ -26,7 +28,7 @@
  * clients reconnect at once. A client that is partitioned meanwhile loses its lease, and its fence keeps it from doing
  * harm. */
 #define GRACE_NS UINT64_C(5000000000)
-_Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * UINT64_C(1000000),
+_Static_assert(GRACE_NS >= LOCKMGR_DETACHED_LEASE_MS * NS_PER_MS,
                "a restart must not shorten the default lease of a detached owner");
 #define TICKET_BYTES 10u          /* Maximum length of a ticket as a varint. */
 #define RESTORE_POLL_NS 50000000u /* Interval for checking whether a restore has finished. */
@@ -202,7 +204,7 @@ static size_t list_waiters(const struct lockmgr_lock *lock, bool may_monitor, ui
         Mcomp__V1__Waiter *waiter = list->pointer[i] = &list->waiter[i];
         *waiter = (Mcomp__V1__Waiter)MCOMP__V1__WAITER__INIT;
         waiter->name = (char *)found[i].name;
-        waiter->waited_ms = now_ns > found[i].since_ns ? (now_ns - found[i].since_ns) / 1000000u : 0;
+        waiter->waited_ms = now_ns > found[i].since_ns ? (now_ns - found[i].since_ns) / NS_PER_MS : 0;
         waiter->user = (char *)(may_monitor ? connected_users_name(found[i].user) : "");
     }
     return count;
@@ -222,7 +224,7 @@ static void holders_ready_cb(void *arg, void *request, enum lockmgr_result outco
         one[i] = (Mcomp__V1__Holder)MCOMP__V1__HOLDER__INIT;
         one[i].name = (char *)holder[i].name;
         one[i].id = holder[i].id;
-        one[i].held_ms = now_ns > holder[i].since_ns ? (now_ns - holder[i].since_ns) / 1000000u : 0;
+        one[i].held_ms = now_ns > holder[i].since_ns ? (now_ns - holder[i].since_ns) / NS_PER_MS : 0;
         one[i].user = (char *)(retained->caller.may_monitor ? connected_users_name(holder[i].user) : "");
     }
     struct waiter_list waiters;
@@ -255,7 +257,7 @@ static void acquire_service(struct lock_service *locks, uint32_t writer)
 static void release_service(struct lock_service *locks)
 {
     uint64_t due_ns = lockmgr_next_due_ns(locks->owners);
-    due_ns = due_ns > locks->closed_until_ns ? due_ns : locks->closed_until_ns;
+    due_ns = MAX(due_ns, locks->closed_until_ns);
     if (due_ns < locks->tick_ns && !locks->stopping) {
         locks->tick_ns = due_ns;
         waiting_set_alarm(locks->node->waiting, &locks->tick, due_ns);
@@ -370,7 +372,8 @@ enum execute_result run_take(const struct executor *executor, const struct wire_
                                    .shared = params->shared,
                                    .wait_ms = params->wait_ms,
                                    .lease_ms = params->lease_ms,
-                                   .waited_ns = params->waited_us < UINT64_MAX / 1000u ? 1000u * params->waited_us : 0,
+                                   .waited_ns =
+                                       params->waited_us < UINT64_MAX / NS_PER_US ? NS_PER_US * params->waited_us : 0,
                                    .earlier_wait_ms = params->earlier_wait_ms,
                                    .name = params->name,
                                    .user = caller->client.who,

@@ -5,6 +5,7 @@
 
 #include <stdint.h>
 
+#include "base/minmax.h"
 #include "config/config.h"
 #include "net/wire/check.h"
 
@@ -72,7 +73,7 @@ static inline uint64_t node_clip_range(const struct node *node, uint64_t address
     *offset = address + skipped - node->base;
     if (*offset >= node->size || length <= skipped)
         return 0;
-    return length - skipped < node->size - *offset ? length - skipped : node->size - *offset;
+    return MIN(length - skipped, node->size - *offset);
 }
 
 /** Checks that an address range is within this node. */

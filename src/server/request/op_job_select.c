@@ -3,12 +3,13 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "server/migration/shared.h"
 #include "server/request/job_wait.h"
 
 #define INLINE_QUEUES_MAX 32u /* An I/O thread examines at most this many queues. */
 /* How long a worker counts as a waiter of its queues after a request, since it may be running a job. */
-#define WORKER_ABSENCE_NS (3600 * UINT64_C(1000000000))
+#define WORKER_ABSENCE_NS NS_PER_HOUR
 
 enum mcomp_status check_job_select(const struct node *node, const struct wire_request *request, struct err *err)
 {
@@ -76,7 +77,7 @@ enum execute_result run_job_select(const struct executor *executor, const struct
     Mcomp__V1__JobSelectResult result = MCOMP__V1__JOB_SELECT_RESULT__INIT;
     if (!reply->grow && (select->wait_ms || select->n_parts > INLINE_QUEUES_MAX))
         return EXECUTED_WORKER;
-    uint64_t now_ns = clock_mono_ns(), wait_ns = select->wait_ms * UINT64_C(1000000);
+    uint64_t now_ns = clock_mono_ns(), wait_ns = select->wait_ms * NS_PER_MS;
     if (!reply->wait.until_ns)
         reply->wait.until_ns = now_ns + wait_ns;
     for (size_t i = 0; i < select->n_parts; i++)
@@ -91,6 +92,6 @@ enum execute_result run_job_select(const struct executor *executor, const struct
         return waiter->queues ? EXECUTED_WAIT : reply_fail_memory(node, request, reply);
     }
     if (now_ns < reply->wait.until_ns) /* The wait list overwrites until_ns when it ends a wait early. */
-        result.waited_us = (now_ns + wait_ns - reply->wait.until_ns) / 1000;
+        result.waited_us = (now_ns + wait_ns - reply->wait.until_ns) / NS_PER_US;
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_JOB_SELECT, &result);
 }

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/minmax.h"
 #include "core/structures/dict.h"
 #include "server/names/name_fetcher.h"
 
@@ -13,7 +14,7 @@ static struct name_access find_guarded(const struct node *node, const struct rig
     for (size_t i = name_table_find_grant(table, from); table && i < table->grant_count && table->grant[i].from < to;
          i++) {
         const struct name_grant *grant = &table->grant[i];
-        uint64_t start = from > grant->from ? from : grant->from, end = to < grant->to ? to : grant->to;
+        uint64_t start = MAX(from, grant->from), end = MIN(to, grant->to);
         if (!grant->is_structure || start >= end)
             continue;
         const struct name_access access = name_table_get_access(table, rights->user, start);
@@ -46,7 +47,7 @@ static enum segment_outcome check_bytes(const struct executor *executor, const s
 {
     const struct node *node = executor->node;
     for (struct name_access region; (region = find_guarded(node, rights, from, to)).only_entries; from = region.to) {
-        uint64_t start = from > region.from ? from : region.from, end = to < region.to ? to : region.to;
+        uint64_t start = MAX(from, region.from), end = MIN(to, region.to);
         uint8_t header[DICT_HEADER_BYTES] = {0};
         char identity[IDENTITY_TEXT_BYTES];
         enum segment_outcome outcome = SEGMENT_DONE;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/minmax.h"
 #include "core/regions/place.h"
 #include "server/names/directory/extent.h"
 #include "server/names/local_directory.h"
@@ -64,8 +65,8 @@ static enum segment_outcome deny_access(const struct guard *guard, uint64_t offs
                     (!rights || rights->reads_all || rights_match_name(rights, false, entry.info.name));
     (void)err_set(guard->err, MCOMP_FAILED_PRECONDITION,
                   "address 0x%" PRIx64 " is inside the %s%s%s at 0x%" PRIx64 "..0x%" PRIx64 ": %s",
-                  base + (offset > extent->from ? offset : extent->from), extent->kind, has_name ? " " : "",
-                  has_name ? entry.info.name : "", base + extent->from, base + extent->to, guard->remedy);
+                  base + MAX(offset, extent->from), extent->kind, has_name ? " " : "", has_name ? entry.info.name : "",
+                  base + extent->from, base + extent->to, guard->remedy);
     return SEGMENT_UNDONE;
 }
 

@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "server/conn/io_thread.h"
 #include "server/conn/time_slices.h"
 #include "server/names/name_rights.h"
@@ -85,7 +87,7 @@ static bool copy_page(struct conn *conn, const struct watch *watch, uint32_t ind
 {
     uint64_t first = watch->offset / PAGE_BYTES + index, end = watch->offset + watch->length;
     uint64_t from = index ? first * PAGE_BYTES : watch->offset;
-    uint64_t bytes = (end < (first + 1) * PAGE_BYTES ? end : (first + 1) * PAGE_BYTES) - from;
+    uint64_t bytes = MIN(end, (first + 1) * PAGE_BYTES) - from;
     uint8_t *data = arena_alloc(&conn->io->arena, bytes);
     if (!data || segment_read(conn->io->server->node.segment, from, bytes, data, false) != SEGMENT_DONE)
         return false;
@@ -134,7 +136,7 @@ static struct watch *create_watch(const struct node *node, const struct wire_req
                             .offset = params->address - node->base,
                             .length = params->length,
                             .from_ns = now_ns + WATCH_DELAY_NS,
-                            .until_ns = now_ns + (uint64_t)params->wait_ms * 1000000u,
+                            .until_ns = now_ns + (uint64_t)params->wait_ms * NS_PER_MS,
                             .region_epoch = request->region_epoch,
                             .pages = pages};
     watch->checked_epoch = segment_region_epoch(node->segment);

@@ -3,6 +3,7 @@
 #ifndef SERVER_STRUCTURES_DICT_LOOKUP_H
 #define SERVER_STRUCTURES_DICT_LOOKUP_H
 
+#include "base/minmax.h"
 #include "core/structures/reader.h"
 #include "server/structures/cache_reads.h"
 #include "server/structures/step.h"
@@ -119,8 +120,8 @@ static inline uint64_t dict_lookup_journal_position(const struct segment *segmen
     uint64_t header = segment_journal_required_position(segment, header_offset, DICT_HEADER_BYTES);
     uint64_t slot = segment_journal_required_position(segment, slot_offset, DICT_WORD_BYTES);
     uint64_t block = segment_journal_required_position(segment, block_offset, DICT_BLOCK_BYTES);
-    uint64_t last = header > slot ? header : slot;
-    return block > last ? block : last;
+    uint64_t last = MAX(header, slot);
+    return MAX(block, last);
 }
 
 /** Fills in the ranges that a step must lock: the key's hash table slot and its block. Returns their number. */

@@ -6,6 +6,7 @@
 
 #include "base/le.h"
 #include "base/random.h"
+#include "base/time_units.h"
 #include "core/structures/dict_layout.h"
 #include "core/structures/log_capacity.h"
 #include "core/structures/shrink_record.h"
@@ -15,7 +16,6 @@
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_table.h"
 
-#define US_PER_MS 1000u
 #define RUN_SLOTS_MAX 1024u
 
 /* ---- the header ---- */

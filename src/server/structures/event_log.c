@@ -4,7 +4,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/system_time.h"
+#include "base/time_units.h"
 #include "core/structures/log_capacity.h"
 #include "server/structures/dict_lookup.h"
 #include "server/migration/bounds.h"
@@ -12,7 +14,6 @@
 #include "server/structures/structure_table.h"
 #include "storage/segment/changes/journaled.h"
 
-#define US_PER_MS 1000u
 #define READ_BYTES 65536u  /* Maximum bytes per read. */
 #define READ_ENTRIES 4096u /* Maximum entries per read, so that an I/O thread can build the reply. */
 #define ROUNDS_MAX 1000u   /* Attempts to read a log that keeps changing, before it is considered damaged. */
@@ -289,7 +290,7 @@ static uint64_t journal_position(const struct dict_lookup *lookup, uint32_t bloc
                         ? segment_journal_required_position(lookup->executor->node->segment,
                                                             block_offset(lookup, block), DICT_BLOCK_BYTES)
                         : 0;
-    return seen > position ? seen : position;
+    return MAX(seen, position);
 }
 
 /** Copies entries of a block without locks, which nearly always works. Returns false if the caller must read with
@@ -354,7 +355,7 @@ static enum segment_outcome try_to_read(struct dict_lookup *lookup, struct event
     query->entries = run.entries;
     query->bytes = copy;
     query->end = copy + (run.end - run.at);
-    query->next = run.number + run.entries > query->next ? run.number + run.entries : query->next;
+    query->next = MAX(run.number + run.entries, query->next);
     query->position = journal_position(lookup, block, query->position);
     return SEGMENT_DONE;
 }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "server/structures/long_value/long_value.h"
 #include "server/structures/long_value/long_value_block.h"
 
@@ -141,7 +142,7 @@ enum segment_outcome job_lookup_by_key(const struct executor *executor, const st
         if (outcome != SEGMENT_DONE)
             return outcome;
         uint64_t position = journal_position(&read.block.lookup);
-        copy->position = position > copy->position ? position : copy->position;
+        copy->position = MAX(position, copy->position);
         if (is_absent || copy->job.number != 0)
             return SEGMENT_DONE;
     }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/le.h"
+#include "base/minmax.h"
 #include "server/migration/shared.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/structure_clock.h"
@@ -139,7 +140,7 @@ void job_queue_compare_blocks(struct earliest_blocks *found, const uint8_t *word
         uint64_t due = le64_get(words + (size_t)i * JOB_DUE_BYTES) - 1;
         if (__builtin_expect(due >= second, 1))
             continue;
-        second = due < earliest ? earliest : due;
+        second = MAX(due, earliest);
         if (due < earliest) {
             earliest = due;
             found->block = first + i;
@@ -331,7 +332,7 @@ static enum segment_outcome find_earliest(struct job_context *context)
     enum segment_outcome outcome = dictionary_read_header(executor, lookup->structure, &lookup->dict, lookup->err);
     struct earliest_blocks found = {0};
     for (uint32_t first = 0, count; outcome == SEGMENT_DONE && first < lookup->dict.used; first += count) {
-        count = lookup->dict.used - first < DUES_READ_MAX ? lookup->dict.used - first : DUES_READ_MAX;
+        count = MIN(lookup->dict.used - first, DUES_READ_MAX);
         outcome =
             segment_read(executor->node->segment, lookup->structure->offset + dict_due_offset(&lookup->dict, first),
                          count * JOB_DUE_BYTES, words, executor->may_sleep);
@@ -412,7 +413,7 @@ enum segment_outcome job_queue_peek(const struct executor *executor, const struc
         outcome = structure_clock_read(executor, structure, &time);
     wakeup->now_us = time.now_us;
     for (uint32_t block = 0; outcome == SEGMENT_DONE && block < dict.used && wakeup->ready_jobs < 2; block++) {
-        uint32_t count = dict.used - block < DUES_READ_MAX ? dict.used - block : DUES_READ_MAX;
+        uint32_t count = MIN(dict.used - block, DUES_READ_MAX);
         if (block % DUES_READ_MAX == 0)
             outcome = segment_read(executor->node->segment, structure->offset + dict_due_offset(&dict, block),
                                    count * JOB_DUE_BYTES, words, executor->may_sleep);

@@ -4,6 +4,7 @@
 #ifndef SERVER_STRUCTURES_JOB_QUEUE_H
 #define SERVER_STRUCTURES_JOB_QUEUE_H
 
+#include "base/minmax.h"
 #include "server/structures/step.h"
 
 /** Allocates node.job_caches for a segment of `bytes` bytes; the caller frees it. Only the blocks of queues use memory.
@@ -17,8 +18,7 @@ struct job_block_cache *job_queue_create_caches(uint64_t bytes);
 /** Returns the size of the answer that job_queue_execute() records for a take of a job with so many bytes. */
 static inline uint32_t job_take_answer_bytes(uint32_t value_bytes)
 {
-    return STEP_RESULT_BYTES + value_bytes > JOB_TAKE_INLINE_BYTES ? STEP_RESULT_BYTES + value_bytes
-                                                                   : JOB_TAKE_INLINE_BYTES;
+    return MAX(STEP_RESULT_BYTES + value_bytes, JOB_TAKE_INLINE_BYTES);
 }
 
 /** Executes a transaction that is one step without a key on a job queue, freeing space if necessary. Call

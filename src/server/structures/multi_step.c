@@ -9,6 +9,7 @@
 
 #include "base/hot_path.h"
 #include "base/le.h"
+#include "base/time_units.h"
 #include "base/varint.h"
 #include "server/structures/dict_lookup.h"
 #include "server/structures/event_log.h"
@@ -508,7 +509,7 @@ static enum dict_status eval_unique_put(struct txn_context *context, struct step
     const struct job_step *step = &state->step->job;
     struct access *key = &state->access[ACCESS_KEY];
     const struct dict *dict = &key->lookup.dict;
-    uint64_t now_us = jobs_now_us(&state->region->header, key->lookup.now_us), now_ms = now_us / 1000;
+    uint64_t now_us = jobs_now_us(&state->region->header, key->lookup.now_us), now_ms = now_us / US_PER_MS;
     struct job job;
     *last = holder;
     enum dict_status status = holder ? jobs_get(dict, holder->block->current, holder->number, &job) : DICT_REFUSED;
@@ -599,7 +600,7 @@ static enum dict_status eval_append(struct txn_context *context, struct step_sta
         status = eval_advance(context, state, bytes);
     if (status == DICT_DONE)
         status = events_append(state->access->block->current, &state->step->dict.value,
-                               state->access->lookup.now_us / 1000, change);
+                               state->access->lookup.now_us / US_PER_MS, change);
     if (status != DICT_DONE)
         /* A refusal means that the current block is closed, which only damage can cause. */
         return status == DICT_REFUSED ? DICT_DAMAGED : status;

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "core/regions/format.h"
 #include "core/regions/lock_table.h"
 #include "core/structures/dict_layout.h"
@@ -598,8 +599,8 @@ enum execute_result run_dict_scan(const struct executor *executor, const struct 
         return EXECUTED_WAIT;
     enum segment_outcome outcome = structure_clock_read(executor, &structure, &context.time);
     if (outcome == SEGMENT_DONE)
-        outcome =
-            dict_scan(executor, &structure, context.time.now_us / 1000, &next, &options, add_entry, &context, &err);
+        outcome = dict_scan(executor, &structure, context.time.now_us / US_PER_MS, &next, &options, add_entry, &context,
+                            &err);
     if (outcome == SEGMENT_DONE)
         outcome = check_still_there(executor, &structure, &err);
     if (outcome != SEGMENT_DONE)

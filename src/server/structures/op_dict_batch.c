@@ -4,6 +4,7 @@
  *  A batch that cannot go on after its first key replies with what it has done, and the client sends the rest again. So
  *  only a batch that has changed nothing ever waits, fails or goes to a worker. */
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/spin.h"
 #include "net/wire/key.h"
 #include "server/structures/dict_batch.h"
@@ -103,8 +104,7 @@ static enum segment_outcome begin_batch(struct batch_cursor *cursor, const struc
 static inline const struct dict_batch_key *next_key(struct batch_cursor *cursor, size_t index)
 {
     if (index % DICT_BATCH_WINDOW == 0) {
-        uint32_t count =
-            cursor->count - index < DICT_BATCH_WINDOW ? (uint32_t)(cursor->count - index) : DICT_BATCH_WINDOW;
+        uint32_t count = (uint32_t)MIN(cursor->count - index, DICT_BATCH_WINDOW);
         for (uint32_t i = 0; i < count; i++) {
             const ProtobufCBinaryData *key = key_at(cursor->request, index + i);
             cursor->window[i] = (struct dict_batch_key){.data = key->data, .bytes = (uint32_t)key->len};
@@ -140,7 +140,7 @@ static inline enum segment_outcome reserve_entry(const struct executor *executor
     out->is_full = needed > limit && out->entries > 0;
     if (out->is_full || needed <= (uint64_t)(out->reply->limit - out->reply->at))
         return SEGMENT_DONE;
-    uint64_t doubled = 2 * out->bytes < limit ? 2 * out->bytes : limit;
+    uint64_t doubled = MIN(2 * out->bytes, limit);
     return long_reply_reserve_values(executor, out->reply, executor->may_sleep && doubled > needed ? doubled : needed,
                                      err);
 }
@@ -199,7 +199,7 @@ static enum segment_outcome add_entry(struct dict_batch *batch, const struct dic
     uint8_t *at = out->reply->at + out->bytes;
     out->bytes += (size_t)((end ? end : found ? put_entry(at, &value) : wire_put_batch_entry(at, NULL)) - at);
     out->entries++;
-    out->position = value.position > out->position ? value.position : out->position;
+    out->position = MAX(value.position, out->position);
     return SEGMENT_DONE;
 }
 

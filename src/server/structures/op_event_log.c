@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "server/migration/shared.h"
 #include "server/request/request.h"
 #include "server/structures/dict_message.h"
@@ -41,8 +42,7 @@ static bool set_up_wait(const struct wire_request *request, const struct event_l
                         struct wait_condition *wait)
 {
     const Mcomp__V1__LogRead *read = request->full->log_read;
-    uint64_t now_ns = clock_mono_ns(),
-             until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * UINT64_C(1000000);
+    uint64_t now_ns = clock_mono_ns(), until_ns = wait->until_ns ? wait->until_ns : now_ns + read->wait_ms * NS_PER_MS;
     *wait = (struct wait_condition){
         .kind = WAIT_PAGE,
         .until_ns = until_ns,

@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "core/structures/dict_long.h"
 #include "server/migration/shared.h"
 #include "server/structures/dict_message.h"
@@ -82,8 +84,8 @@ static void parse_error(const ProtobufCBinaryData *error, struct job_step *step)
 {
     step->details.error = error->data;
     if (error->len > 0)
-        step->details.error_bytes = (uint32_t)text_utf8_prefix(
-            (const char *)error->data, error->len < JOB_ERROR_BYTES_MAX ? error->len : JOB_ERROR_BYTES_MAX);
+        step->details.error_bytes =
+            (uint32_t)text_utf8_prefix((const char *)error->data, MIN(error->len, JOB_ERROR_BYTES_MAX));
 }
 
 enum mcomp_status job_step_parse(const Mcomp__V1__Step *from, struct job_step *step, struct err *err)
@@ -242,7 +244,7 @@ enum execute_result run_job_wait(const struct executor *executor, const struct w
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
     uint64_t now_ns = clock_mono_ns(), location = waiting_watch_location(job_queue_header_offset(&structure));
     if (!reply->wait.until_ns)
-        reply->wait.until_ns = now_ns + wait->wait_ms * UINT64_C(1000000);
+        reply->wait.until_ns = now_ns + wait->wait_ms * NS_PER_MS;
     migration_report_wait(executor->node->migration, wait->part, reply->wait.until_ns, wait->wait_ms,
                           wait->tolerates_drop);
     job_wait_set_condition(&reply->wait, location, &wakeup);

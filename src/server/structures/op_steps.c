@@ -6,6 +6,8 @@
 
 #include "base/clock.h"
 #include "base/hot_path.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "base/varint.h"
 #include "core/structures/stored_length.h"
 #include "server/migration/seal.h"
@@ -192,7 +194,7 @@ uint64_t steps_reply_size(const struct wire_request *request)
     uint64_t answer = wire_txn_answer_bytes(txn), failed = txn->of_kind[TXN_ITEM_COMPARE] * (TXN_FOUND_BYTES_MAX + 8u);
     for (size_t i = 0; i < items->n_steps; i++)
         answer += STEP_RESULT_BYTES + (step_returns_value(items->steps[i]) ? DICT_VALUE_BYTES_MAX : 0);
-    return REPLY_SMALL_BYTES + (failed > answer ? failed : answer);
+    return REPLY_SMALL_BYTES + MAX(failed, answer);
 }
 
 /** Decodes the results of the steps from the answer. Returns false if it is malformed or memory runs out. */
@@ -406,7 +408,7 @@ static bool may_wait(const Mcomp__V1__Execute *execute, struct wait_condition *w
 {
     uint64_t now_ns = clock_mono_ns();
     if (!wait->until_ns)
-        wait->until_ns = now_ns + execute->wait_ms * UINT64_C(1000000);
+        wait->until_ns = now_ns + execute->wait_ms * NS_PER_MS;
     return now_ns < wait->until_ns;
 }
 

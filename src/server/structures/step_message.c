@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/hot_path.h"
+#include "base/time_units.h"
 #include "base/varint.h"
 #include "net/wire/key.h"
 #include "server/request/request.h"
@@ -217,7 +218,7 @@ static void encode_short_answer(const struct step *step, const Mcomp__V1__StepRe
 static void encode_taken_job(const struct step *step, const struct job *job)
 {
     struct job_message message;
-    job_message_init(&message, job, job->due_us - step->job.after_ms * 1000);
+    job_message_init(&message, job, job->due_us - step->job.after_ms * US_PER_MS);
     uint8_t *end = wire_put_take_record(step->answer, &message.job);
     memset(end, 0, (size_t)(step->answer + job_take_answer_bytes(job->value.bytes) - end));
 }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
 #include "core/structures/dict_clock.h"
 #include "net/daemon/rights.h"
 #include "server/journal/writer.h"
@@ -70,7 +71,7 @@ enum segment_outcome structure_clock_save(const struct executor *executor, const
                                           struct structure_time *time, struct err *err)
 {
     struct save_context context = {.structure = structure, .err = err};
-    uint64_t length = structure->length < DICT_CLOCK_END ? structure->length : DICT_CLOCK_END;
+    uint64_t length = MIN(structure->length, DICT_CLOCK_END);
     struct segment_step step = {.span = {{structure->offset, length, true}},
                                 .span_count = 1,
                                 .store_bytes = DICT_CLOCK_END - DICT_CLOCK_SAVED_AT,

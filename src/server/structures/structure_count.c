@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "core/structures/shrink_record.h"
 #include "server/migration/bounds.h"
 #include "server/structures/dict_lookup.h"
@@ -77,7 +78,7 @@ static enum segment_outcome count_block(const struct executor *executor, const s
                                         uint8_t copy[DICT_BLOCK_BYTES], struct structure_usage *usage, struct err *err)
 {
     struct count_cache *cache = executor->node->count_cache;
-    uint64_t offset = structure->offset + dict_block_offset(dict, block), now_ms = time->now_us / 1000;
+    uint64_t offset = structure->offset + dict_block_offset(dict, block), now_ms = time->now_us / US_PER_MS;
     struct count_key key;
     if (!cache || dict->attempts || (time->is_unused && !dict->has_foreign_keys) ||
         !build_key(executor->node, dict, offset, &key))

@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/time_units.h"
 #include "core/txn/collector.h"
 #include "core/txn/participant.h"
 #include "core/txn/resolver.h"
@@ -422,7 +423,7 @@ void txn_cleanup_fill_status(const struct txn_cleanup *cleanup, Mcomp__V1__Statu
 {
     uint64_t oldest_ns = atomic_load_explicit(&cleanup->oldest_ns, memory_order_relaxed), now_ns = clock_mono_ns();
     result->in_doubt = atomic_load_explicit(&cleanup->in_doubt, memory_order_relaxed);
-    result->prepared_oldest_ms = result->prepared && oldest_ns < now_ns ? (now_ns - oldest_ns) / 1000000u : 0;
+    result->prepared_oldest_ms = result->prepared && oldest_ns < now_ns ? (now_ns - oldest_ns) / NS_PER_MS : 0;
 }
 
 /* ---- startup and shutdown ---- */

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/le.h"
+#include "base/time_units.h"
 #include "core/txn/collector.h"
 #include "core/txn/participant.h"
 #include "server/conn/tenants.h"
@@ -622,7 +623,7 @@ static bool describe_prepared_txn(struct txn_sessions *sessions, uint32_t sessio
     listed->id.sequence = view.sequence;
     listed->message = (Mcomp__V1__PreparedTransaction)MCOMP__V1__PREPARED_TRANSACTION__INIT;
     listed->message.id = &listed->id;
-    listed->message.age_ms = prepared && now_ns > listed->prepared_ns ? (now_ns - listed->prepared_ns) / 1000000u : 0;
+    listed->message.age_ms = prepared && now_ns > listed->prepared_ns ? (now_ns - listed->prepared_ns) / NS_PER_MS : 0;
     listed->message.n_nodes = count;
     listed->message.nodes = listed->node;
     return prepared;

@@ -9,6 +9,7 @@
 #include <sys/statvfs.h>
 
 #include "base/log.h"
+#include "base/time_units.h"
 #include "base/units.h"
 #include "config/addresses.h"
 #include "config/keepers.h"
@@ -87,7 +88,7 @@ static bool is_same_file(const struct files *files, const Copy *copy)
     struct stat st = {0};
     char *path = files_path(files, copy->name);
     bool same = path && snapshot_stat(path, &st) && st.st_ino == copy->inode &&
-                (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec == copy->changed_ns;
+                (uint64_t)st.st_mtim.tv_sec * NS_PER_S + (uint64_t)st.st_mtim.tv_nsec == copy->changed_ns;
     free(path);
     return same;
 }

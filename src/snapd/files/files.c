@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "snapd/files/copying.h"
 #include "snapd/files/outdated.h"
 #include "snapd/labels/store.h"
@@ -242,11 +243,6 @@ static struct outgoing *build_hello(void *arg, uint32_t node UNUSED)
 
 /* ---- the loop ---- */
 
-static uint64_t min_ns(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /** Runs all work that is due and rearms the timer. Every event triggers this callback. */
 static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
 {
@@ -259,8 +255,8 @@ static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     offer_on_timer(files, now_ns);
     past_cache_on_timer(files->past_cache, now_ns);
     uint64_t next_ns =
-        min_ns(min_ns(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
-    next_ns = min_ns(next_ns, min_ns(files->verifier.due_ns, files_close_idle(files, now_ns)));
+        MIN(MIN(offer_next_ns(files, now_ns), fetch_next_ns(files)), past_cache_next_ns(files->past_cache));
+    next_ns = MIN(next_ns, MIN(files->verifier.due_ns, files_close_idle(files, now_ns)));
     ev_now_update(loop);
     watcher->repeat = next_ns > now_ns ? (double)(next_ns - now_ns) / 1e9 : 1e-3;
     ev_timer_again(loop, watcher);

@@ -10,6 +10,8 @@
 
 #include "base/file_permissions.h"
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "snapd/files/copying.h"
 #include "snapd/labels/store.h"
 
@@ -89,7 +91,7 @@ static enum mcomp_status start_offer(struct files *files, uint64_t now_ns, struc
     offer->started_ns = now_ns;
     offer->bytes = (uint64_t)st.st_size;
     offer->inode = st.st_ino;
-    offer->changed_ns = (uint64_t)st.st_mtim.tv_sec * 1000000000u + (uint64_t)st.st_mtim.tv_nsec;
+    offer->changed_ns = (uint64_t)st.st_mtim.tv_sec * NS_PER_S + (uint64_t)st.st_mtim.tv_nsec;
     return MCOMP_OK;
 }
 
@@ -251,7 +253,7 @@ void offer_on_response(struct files *files, const struct exchange_response *resp
     }
     uint64_t pause_ns = now_ns - files->offer.started_ns + FIRST_POLL_NS;
     if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_COPYING)
-        files->offer.due_ns = now_ns + (pause_ns < POLL_NS ? pause_ns : POLL_NS);
+        files->offer.due_ns = now_ns + MIN(pause_ns, POLL_NS);
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT)
         finish_offer(files, COPIES_STORED, NULL, now_ns);
     else if (result->outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_SHARED)

@@ -11,6 +11,8 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "snapd/files/copying.h"
 #include "storage/snapshot/damage.h"
 
@@ -27,7 +29,7 @@ uint64_t verify_period_ns(const struct config *config)
 
 uint64_t verify_short_period_ns(const struct config *config)
 {
-    return verify_period_ns(config) < SHORT_PERIOD_NS ? verify_period_ns(config) : SHORT_PERIOD_NS;
+    return MIN(verify_period_ns(config), SHORT_PERIOD_NS);
 }
 
 void verify_lower_priority(void)
@@ -101,7 +103,7 @@ void verify_on_timer(struct files *files, uint64_t now_ns)
         return;
     enum mcomp_status status = verify_step(verifier->reader, &verifier->address, &err);
     if (status == MCOMP_OK && verifier->address != UINT64_MAX) {
-        verifier->due_ns = now_ns + VERIFY_PAUSE_MS * UINT64_C(1000000);
+        verifier->due_ns = now_ns + VERIFY_PAUSE_MS * NS_PER_MS;
         return;
     }
     if (status == MCOMP_OK)

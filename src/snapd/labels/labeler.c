@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "net/tls/context.h"
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
@@ -17,16 +19,15 @@
 #include "snapd/labels/sync.h"
 #include "snapd/round/director.h"
 
-#define MS UINT64_C(1000000)
-#define CLIENT_RETRY_NS (4000 * MS) /* for slow nodes, while a client waits whose usual timeout is 10 s */
-#define SLOW_DISK_NS (60000 * MS)   /* for slow nodes, once a snapshot has been taken */
-#define POLL_MIN_NS (5 * MS)        /* the pauses between polls of a copy double within these bounds */
-#define POLL_MAX_NS (250 * MS)
+#define CLIENT_RETRY_NS (4 * NS_PER_S) /* for slow nodes, while a client waits whose usual timeout is 10 s */
+#define SLOW_DISK_NS (60 * NS_PER_S)   /* for slow nodes, once a snapshot has been taken */
+#define POLL_MIN_NS (5 * NS_PER_MS)    /* the pauses between polls of a copy double within these bounds */
+#define POLL_MAX_NS (250 * NS_PER_MS)
 #define ATTEMPTS 4u /* for getting a file copied and labeled */
-#define ATTEMPT_PAUSE_NS (1000 * MS)
-#define BACKOFF_MIN_NS \
-    (100 * MS) /* the pauses between synchronizations that do not settle double within these bounds */
-#define BACKOFF_MAX_NS (30000 * MS)
+#define ATTEMPT_PAUSE_NS NS_PER_S
+/* the pauses between synchronizations that do not settle double within these bounds */
+#define BACKOFF_MIN_NS (100 * NS_PER_MS)
+#define BACKOFF_MAX_NS (30 * NS_PER_S)
 
 /** The progress of the first task that has a file. */
 struct job {
@@ -328,10 +329,10 @@ static void timer_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
         sync_in_background(labeler);
     uint64_t next_ns = first_taken(labeler) ? labeler->job.due_ns : UINT64_MAX, now_ns = clock_mono_ns();
     if (needs_sync(labeler)) {
-        next_ns = labeler->sync_ns < next_ns ? labeler->sync_ns : next_ns;
+        next_ns = MIN(labeler->sync_ns, next_ns);
     } else {
         labeler->backoff_ns = BACKOFF_MIN_NS;
-        labeler->sync_ns = labeler->sync_ns < now_ns + BACKOFF_MIN_NS ? labeler->sync_ns : now_ns + BACKOFF_MIN_NS;
+        labeler->sync_ns = MIN(labeler->sync_ns, now_ns + BACKOFF_MIN_NS);
     }
     ev_now_update(loop);
     watcher->repeat = next_ns == UINT64_MAX ? 0 : next_ns > now_ns ? (double)(next_ns - now_ns) / 1e9 : 1e-6;

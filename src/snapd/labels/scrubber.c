@@ -10,6 +10,8 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "net/tls/context.h"
 #include "snapd/files/files.h"
 #include "snapd/files/verify.h"
@@ -17,7 +19,6 @@
 #include "snapd/labels/store.h"
 #include "storage/snapshot/damage.h"
 
-#define MS UINT64_C(1000000)
 /* After reading a file, or failing to copy one, the thread idles for this many times as long. So it keeps the disk busy
  * for at most a tenth of the time, however many labels there are. */
 #define IDLE_FACTOR 9u
@@ -71,7 +72,7 @@ static void run_repair(struct scrubber *scrubber)
     read_labels(scrubber, &labels);
     uint64_t idle_ns = IDLE_FACTOR * repair_run(&scrubber->repair, &labels);
     uint64_t period_ns = verify_short_period_ns(scrubber->snapd->config);
-    scrubber->repair_ns = clock_mono_ns() + (idle_ns > period_ns ? idle_ns : period_ns);
+    scrubber->repair_ns = clock_mono_ns() + MAX(idle_ns, period_ns);
     label_table_free(&labels);
 }
 
@@ -127,10 +128,10 @@ static void *scrubber_main(void *arg)
     struct scrubber *scrubber = arg;
     verify_lower_priority();
     for (;;) {
-        uint64_t due_ns = scrubber->repair_ns < scrubber->verify_ns ? scrubber->repair_ns : scrubber->verify_ns;
+        uint64_t due_ns = MIN(scrubber->repair_ns, scrubber->verify_ns);
         uint64_t now_ns = clock_mono_ns();
-        uint64_t wait_ms = due_ns > now_ns ? (due_ns - now_ns) / MS + 1 : 0;
-        if (!exchange_pause(&scrubber->proxy, wait_ms < INT_MAX ? (int)wait_ms : INT_MAX))
+        uint64_t wait_ms = due_ns > now_ns ? (due_ns - now_ns) / NS_PER_MS + 1 : 0;
+        if (!exchange_pause(&scrubber->proxy, (int)MIN(wait_ms, INT_MAX)))
             return NULL;
         if (clock_mono_ns() < due_ns)
             continue;
@@ -161,7 +162,7 @@ enum mcomp_status scrubber_start(struct scrubber **out, struct snapd *snapd, str
     scrubber->repair = (struct repair){.snapd = snapd, .proxy = &scrubber->proxy};
     scrubber->repair_ns = scrubber->verify_ns = clock_mono_ns() + verify_short_period_ns(snapd->config);
     /* With a fixed order, a process that restarts often would never reach the last labels. */
-    scrubber->first = clock_utc_ns() / MS % LABELS_MAX;
+    scrubber->first = clock_utc_ns() / NS_PER_MS % LABELS_MAX;
     scrubber->proxy.tls = tls_context_get_default();
     scrubber->proxy.cancel_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     int rc = scrubber->proxy.cancel_fd < 0 ? errno : pthread_create(&scrubber->thread, NULL, scrubber_main, scrubber);

@@ -7,6 +7,8 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "snapd/round/peer.h"
 #include "snapd/snapd.h"
 #include "storage/journal/journal.h"
@@ -79,11 +81,11 @@ static void schedule_next(struct marker *marker, uint64_t held_ns, uint64_t now_
 {
     int64_t oldest_ns = (int64_t)now_ns - AVERAGE_NS, earliest_ns = (int64_t)(now_ns + INTERVAL_NS);
     /* a pause cannot outlast the lease; a longer measurement means that a process stalled */
-    uint64_t lease_ns = LEASE_MS * UINT64_C(1000000);
+    uint64_t lease_ns = LEASE_MS * NS_PER_MS;
     marker->phase = MARKER_IDLE;
-    marker->budget_restored_ns = (marker->budget_restored_ns > oldest_ns ? marker->budget_restored_ns : oldest_ns) +
-                                 (int64_t)(PAUSE_RATIO * (held_ns < lease_ns ? held_ns : lease_ns));
-    marker->next_ns = (uint64_t)(marker->budget_restored_ns > earliest_ns ? marker->budget_restored_ns : earliest_ns);
+    marker->budget_restored_ns =
+        MAX(marker->budget_restored_ns, oldest_ns) + (int64_t)(PAUSE_RATIO * MIN(held_ns, lease_ns));
+    marker->next_ns = (uint64_t)MAX(marker->budget_restored_ns, earliest_ns);
 }
 
 /** Aborts the current mark and releases any paused writers. */

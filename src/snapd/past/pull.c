@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "snapd/exchange.h"
 #include "snapd/past/block_keys.h"
 #include "snapd/past/journal_source.h"
@@ -263,7 +264,7 @@ void past_cache_on_timer(struct past_cache *cache, uint64_t now_ns)
 uint64_t past_cache_next_ns(const struct past_cache *cache)
 {
     uint64_t idle_ns = cache->rebuild ? cache->used_ns + IDLE_NS : UINT64_MAX;
-    return cache->progress_ns < idle_ns ? cache->progress_ns : idle_ns;
+    return MIN(cache->progress_ns, idle_ns);
 }
 
 /* ---- lifecycle ---- */

@@ -8,8 +8,10 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/priority.h"
 #include "base/steady_clock.h"
+#include "base/time_units.h"
 #include "config/config.h"
 #include "snapd/past/block_keys.h"
 #include "snapd/past/journal_source.h"
@@ -97,7 +99,7 @@ static void update_progress(struct rebuild *rebuild, uint64_t first_ns, uint64_t
     uint64_t all_ns = rebuild->time.steady_ns > first_ns ? rebuild->time.steady_ns - first_ns : 1,
              done_ns = now_ns > first_ns ? now_ns - first_ns : 0;
     uint32_t percent = (uint32_t)((double)done_ns * 100 / (double)all_ns);
-    atomic_store(&rebuild->percent, percent < 1 ? 1 : percent > 99 ? 99 : percent);
+    atomic_store(&rebuild->percent, MAX(1, MIN(percent, 99)));
 }
 
 static void select_blocks(struct rebuild *rebuild)
@@ -275,8 +277,7 @@ static enum mcomp_status apply_journal(struct rebuild *rebuild, struct journal *
  *  before it joined. */
 static enum mcomp_status use_state_before_join(struct rebuild *rebuild, struct err *err)
 {
-    uint64_t time_ns =
-        rebuild->query.utc_ns < rebuild->growth.joined_ns ? rebuild->query.utc_ns : rebuild->growth.joined_ns;
+    uint64_t time_ns = MIN(rebuild->query.utc_ns, rebuild->growth.joined_ns);
     rebuild->time = (struct journal_time){.steady_ns = time_ns};
     rebuild->mark = (struct journal_mark){time_ns, time_ns, 0};
     return open_store(rebuild, err);
@@ -344,7 +345,7 @@ bool rebuild_matches(const struct rebuild *rebuild, struct timeline_query query)
 uint64_t rebuild_time_ns(const struct rebuild *rebuild, uint64_t time_ns)
 {
     uint64_t last_ns = rebuild->mark.last_ns - rebuild->time.shift_ns;
-    return time_ns < last_ns ? time_ns : last_ns;
+    return MIN(time_ns, last_ns);
 }
 
 bool rebuild_is_done(const struct rebuild *rebuild, uint32_t *percent)
@@ -362,7 +363,7 @@ enum mcomp_status rebuild_check_progress(struct rebuild *rebuild, uint64_t now_n
     if (atomic_load(&rebuild->ended) || pthread_getcpuclockid(rebuild->thread, &clock) != 0 ||
         clock_gettime(clock, &used) != 0)
         return MCOMP_OK;
-    uint64_t cpu_ns = (uint64_t)used.tv_sec * 1000000000u + (uint64_t)used.tv_nsec;
+    uint64_t cpu_ns = (uint64_t)used.tv_sec * NS_PER_S + (uint64_t)used.tv_nsec;
     if (cpu_ns != rebuild->cpu_ns || now_ns >= rebuild->sampled_ns + STALL_SAMPLE_NS) {
         rebuild->equal_samples = cpu_ns == rebuild->cpu_ns ? rebuild->equal_samples + 1 : 0;
         rebuild->cpu_ns = cpu_ns;

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/test_defects.h"
+#include "base/time_units.h"
 #include "storage/snapshot/damage.h"
 
 void differ_init(struct differ *differ, const struct config *config)
@@ -16,8 +17,8 @@ void differ_init(struct differ *differ, const struct config *config)
     *differ = (struct differ){.config = config};
     differ->policy.interval_ns = config->snapshot.interval_ns;
     differ->policy.full_interval_ns = config->snapshot.full_interval_ns;
-    differ->policy.period_ns = config->snapshot.keep_hourly  ? FULL_POLICY_HOUR_NS
-                               : config->snapshot.keep_daily ? FULL_POLICY_DAY_NS
+    differ->policy.period_ns = config->snapshot.keep_hourly  ? NS_PER_HOUR
+                               : config->snapshot.keep_daily ? NS_PER_DAY
                                                              : 0;
 }
 

@@ -3,14 +3,10 @@
  * to wall-clock times. */
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/steady_clock.h"
 #include "base/system_time.h"
 #include "storage/journal/internal.h"
-
-static uint64_t max_time(uint64_t a_ns, uint64_t b_ns)
-{
-    return a_ns > b_ns ? a_ns : b_ns;
-}
 
 /** Returns true if the clock in the header was started since the last boot, and so has kept running. */
 static bool is_same_boot(const struct journal_clocks *clocks, uint64_t boot_id, uint64_t last_ns)
@@ -22,12 +18,11 @@ static bool is_same_boot(const struct journal_clocks *clocks, uint64_t boot_id, 
 uint64_t journal_now(struct journal *journal)
 {
     struct journal_clocks *clocks = &journal->clocks;
-    uint64_t last_ns = max_time(journal->now_ns, journal->last_ns);
+    uint64_t last_ns = MAX(journal->now_ns, journal->last_ns);
     bool measured = true;
     if (!journal->has_clock) {
         uint64_t boot_id = system_boot_id();
-        last_ns =
-            max_time(max_time(last_ns, journal->info.checkpoints[0].since_ns), timeline_newest_ns(&clocks->blocks));
+        last_ns = MAX(MAX(last_ns, journal->info.checkpoints[0].since_ns), timeline_newest_ns(&clocks->blocks));
         measured = is_same_boot(clocks, boot_id, last_ns);
         clocks->boot_id = boot_id;
         journal->has_clock = true;
@@ -72,7 +67,7 @@ void journal_set_mark_timeline(struct journal *journal, const struct timeline *t
 uint64_t journal_get_mark_timeline(const struct journal *journal, struct timeline *timeline)
 {
     *timeline = journal->clocks.marks;
-    return max_time(journal->newest_mark_ns, timeline_newest_ns(timeline));
+    return MAX(journal->newest_mark_ns, timeline_newest_ns(timeline));
 }
 
 enum mcomp_status journal_record_times(struct journal *journal, struct err *err)

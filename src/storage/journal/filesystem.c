@@ -14,6 +14,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/time_units.h"
 #include "storage/journal/internal.h"
 
 #ifndef STATX_BTIME /* musl before 1.2.5 */
@@ -53,7 +54,7 @@ struct journal_file_id journal_get_file_id(const struct journal *journal)
     bool is_stable = file.stx_mask & STATX_BTIME && (keeps_birth_time(type) || keeps_inode(type));
     return (struct journal_file_id){
         .inode = file.stx_ino,
-        .birth_ns = is_stable ? (uint64_t)file.stx_btime.tv_sec * 1000000000u + file.stx_btime.tv_nsec : 0};
+        .birth_ns = is_stable ? (uint64_t)file.stx_btime.tv_sec * NS_PER_S + file.stx_btime.tv_nsec : 0};
 }
 
 bool journal_is_unclean_copy(const struct journal *journal)

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/crc32c.h"
+#include "base/minmax.h"
 #include "storage/journal/internal.h"
 
 #define READ_BYTES (UINT64_C(8) << 20)          /* size of a read, unless a block is longer */
@@ -27,8 +28,8 @@ static enum mcomp_status read_range(struct journal *journal, uint64_t offset, ui
         return MCOMP_OK;
     }
     uint64_t least = journal->unbuffered ? 0 : journal->index ? INDEXED_READ_BYTES : READ_BYTES;
-    uint64_t length = bytes > least ? bytes : least, rest = journal->bytes - offset, reused = 0;
-    length = length < rest ? length : rest;
+    uint64_t length = MAX(bytes, least), rest = journal->bytes - offset, reused = 0;
+    length = MIN(length, rest);
     if (offset >= journal->buffer_at && offset < journal->buffer_end && length <= journal->buffer_bytes) {
         reused = journal->buffer_end - offset;
         memmove(journal->buffer, journal->buffer + (offset - journal->buffer_at), reused);
@@ -157,7 +158,7 @@ static enum mcomp_status find_later_blocks(struct journal *journal, const struct
             return code;
         if (!block || block->position < location->position)
             continue;
-        *durable = block->durable_position > *durable ? block->durable_position : *durable;
+        *durable = MAX(block->durable_position, *durable);
         if (block->position + block->bytes > journal->lost_position) {
             journal->lost_position = block->position + block->bytes;
             journal->lost_ns = block->time_ns;
@@ -176,11 +177,11 @@ static enum mcomp_status check_for_damage(struct journal *journal, const struct 
                                           struct err *err)
 {
     const struct journal_header *header = &journal->header;
-    uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end;
+    uint64_t durable = MAX(header->synced_position, header->base_end);
     bool truncated;
     if (journal->reached_limit)
         return MCOMP_OK;
-    durable = journal->expected_position > durable ? journal->expected_position : durable;
+    durable = MAX(journal->expected_position, durable);
     journal->lost_position = durable;
     journal->lost_ns = durable == header->synced_position ? header->synced_ns : 0;
     enum mcomp_status code = check_truncation(journal, location, &truncated, err);

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "storage/journal/internal.h"
 
 static bool is_damage(enum mcomp_status code, const struct err *err)
@@ -134,8 +135,8 @@ enum mcomp_status journal_copy_usable(struct journal_scan *scan, const char *dir
         info.checkpoints[i] = (struct journal_checkpoint){0};
     journal_info_add_base(&info, &(struct journal_checkpoint){
                                      .base = info.base, .end = info.base_end, .since_ns = journal_now(scan->file)});
-    enum mcomp_status code = journal_create(
-        &copy, directory, name, bytes > JOURNAL_BYTES_MIN ? bytes : JOURNAL_BYTES_MIN, JOURNAL_RESERVED, &info, err);
+    enum mcomp_status code =
+        journal_create(&copy, directory, name, MAX(bytes, JOURNAL_BYTES_MIN), JOURNAL_RESERVED, &info, err);
     if (code != MCOMP_OK)
         return code;
     copy->clocks = scan->file->clocks; /* the copied blocks keep their timestamps */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "base/minmax.h"
 #include "storage/journal/internal.h"
 
 #define READAHEAD_BYTES (UINT64_C(8) << 20) /* upper bound for the kernel's read-ahead */
@@ -19,8 +20,7 @@ static void drop_cache(const struct journal *journal, uint64_t offset, uint64_t 
 static uint64_t verify_blocks(struct journal *journal, struct journal_location *next, uint64_t bytes)
 {
     const struct journal_header *header = &journal->header;
-    uint64_t durable = header->synced_position > header->base_end ? header->synced_position : header->base_end,
-             bad_offset = 0;
+    uint64_t durable = MAX(header->synced_position, header->base_end), bad_offset = 0;
     for (uint64_t verified = 0; !bad_offset && next->position < durable;) {
         const struct journal_block_header *block;
         struct err err;

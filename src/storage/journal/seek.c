@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "storage/journal/internal.h"
 
 static enum mcomp_status open_file(struct journal *journal, const char *directory, const char *name, struct err *err)
@@ -285,7 +286,7 @@ enum mcomp_status journal_open_at_last_mark(struct journal **out, const char *di
         code = fail_no_mark(journal, count, until_ns, err);
     if (code == MCOMP_OK) {
         *is_final |= found->last_ns >= until_ns;
-        found->last_ns = found->last_ns < until_ns ? found->last_ns : until_ns;
+        found->last_ns = MIN(found->last_ns, until_ns);
         rewind_to(journal, start);
         journal->until_position = found->position;
     }

@@ -4,11 +4,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/steady_clock.h"
+#include "base/time_units.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define OVERLAP_NS (2 * SECOND_NS) /* a step of the wall clock is usually detected within this time */
-#define GAP_NS (10 * SECOND_NS)    /* unmeasured periods shorter than this do not get their own span */
+#define OVERLAP_NS (2 * NS_PER_S) /* a step of the wall clock is usually detected within this time */
+#define GAP_NS (10 * NS_PER_S)    /* unmeasured periods shorter than this do not get their own span */
 
 static uint32_t count_spans(const struct timeline *timeline)
 {
@@ -38,7 +39,7 @@ bool timeline_observe(struct timeline *timeline, uint64_t last_ns, uint64_t now_
 uint64_t timeline_newest_ns(const struct timeline *timeline)
 {
     const struct timeline_span *span = timeline->span;
-    return span[0].from_ns > span[1].until_ns ? span[0].from_ns : span[1].until_ns;
+    return MAX(span[0].from_ns, span[1].until_ns);
 }
 
 uint64_t timeline_to_utc(const struct timeline *timeline, uint64_t steady_ns)
@@ -77,8 +78,8 @@ static enum mcomp_status refuse_ambiguous(const struct timeline *timeline, uint6
                                           uint64_t now_utc_ns, struct err *err)
 {
     uint64_t now_ns = now_utc_ns + timeline->span[0].shift_ns, ignored;
-    uint64_t earlier_s = now_ns > earlier_ns ? (now_ns - earlier_ns) / SECOND_NS : 0,
-             later_s = now_ns > later_ns ? (now_ns - later_ns) / SECOND_NS : 0;
+    uint64_t earlier_s = now_ns > earlier_ns ? (now_ns - earlier_ns) / NS_PER_S : 0,
+             later_s = now_ns > later_ns ? (now_ns - later_ns) / NS_PER_S : 0;
     if (!resolve_relative_time(timeline, earlier_ns - timeline->span[0].shift_ns, &ignored))
         return err_set(
             err, MCOMP_OUT_OF_RANGE,

@@ -12,8 +12,10 @@
 #include "base/clock.h"
 #include "base/madvise.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "base/priority.h"
 #include "base/signals.h"
+#include "base/time_units.h"
 #include "storage/segment/guard.h"
 #include "storage/segment/layout.h"
 
@@ -118,7 +120,7 @@ static void *madvise_thread_main(void *arg)
     struct madvise_job *work = arg;
     uint64_t at;
     while (!atomic_load(&work->aborted) && (at = atomic_fetch_add(&work->next, STEP_BYTES)) < work->bytes) {
-        uint64_t left = work->bytes - at, step = left < STEP_BYTES ? left : STEP_BYTES;
+        uint64_t left = work->bytes - at, step = MIN(left, STEP_BYTES);
         int rc;
         if (work->advice == MADV_POPULATE_WRITE)
             collapse_to_huge_pages(work->base + at, step);
@@ -155,9 +157,7 @@ bool prefault_allocate(uint8_t *base, uint64_t bytes)
 
 void prefault_drop_mappings(uint8_t *base, uint64_t bytes, uint32_t max_ms)
 {
-    struct madvise_job work = {.base = base,
-                               .bytes = bytes,
-                               .advice = MADV_DONTNEED,
-                               .until_ns = clock_mono_ns() + max_ms * UINT64_C(1000000)};
+    struct madvise_job work = {
+        .base = base, .bytes = bytes, .advice = MADV_DONTNEED, .until_ns = clock_mono_ns() + max_ms * NS_PER_MS};
     (void)madvise_in_parallel(&work);
 }

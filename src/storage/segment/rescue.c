@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "storage/segment/internal.h"
 
 #define SHARED_MEMORY "/dev/shm"
@@ -30,7 +31,7 @@ static bool move_contents(int from, int to, off_t size)
     bool is_viewed = object_is_locked(from, OBJECT_LOCK_VIEW) && object_has_room(to, (uint64_t)size, (uint64_t)size);
     for (off_t at = 0; (at = lseek(from, at, SEEK_DATA)) >= 0;) {
         off_t end = (at / STEP_BYTES + 1) * STEP_BYTES;
-        end = end < size ? end : size;
+        end = MIN(end, size);
         if (lseek(to, at, SEEK_SET) < 0)
             return false;
         while (at < end) {

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
+
 void copy_scheduler_init(struct copy_scheduler *copies, uint32_t self, uint32_t nodes, uint32_t files)
 {
     MC_ASSERT(self < nodes && nodes <= GRID_NODES_MAX && files > 0);
@@ -16,7 +18,7 @@ void copy_scheduler_set_nodes(struct copy_scheduler *copies, uint32_t nodes, uin
 {
     MC_ASSERT(nodes >= copies->nodes && nodes <= GRID_NODES_MAX);
     copies->nodes = nodes;
-    copies->target = files - 1 < nodes - 1 ? files - 1 : nodes - 1;
+    copies->target = MIN(files - 1, nodes - 1);
 }
 
 void copy_scheduler_reset(struct copy_scheduler *copies, bool is_follower)
@@ -116,9 +118,7 @@ void copy_scheduler_on_result(struct copy_scheduler *copies, uint32_t number, ui
     }
     copies->node[node].unusable = outcome == COPIES_SAME_DIRECTORY;
     copies->node[node].until_ns = now_ns + backoff_ns;
-    copies->node[node].backoff_ns = outcome != COPIES_FAILED                 ? 0
-                                    : 2 * backoff_ns < COPIES_BACKOFF_MAX_NS ? 2 * backoff_ns
-                                                                             : COPIES_BACKOFF_MAX_NS;
+    copies->node[node].backoff_ns = outcome != COPIES_FAILED ? 0 : MIN(2 * backoff_ns, COPIES_BACKOFF_MAX_NS);
 }
 
 uint64_t copy_scheduler_next_due_ns(const struct copy_scheduler *copies, uint64_t now_ns)
@@ -128,7 +128,7 @@ uint64_t copy_scheduler_next_due_ns(const struct copy_scheduler *copies, uint64_
         const struct copy_scheduler_file *file = &copies->file[f];
         for (uint32_t i = 1; i < copies->nodes && !file->missing && file->stored < copies->target; i++) {
             uint32_t to = nth_node(copies, i);
-            uint64_t at_ns = copies->node[to].until_ns > now_ns ? copies->node[to].until_ns : now_ns;
+            uint64_t at_ns = MAX(copies->node[to].until_ns, now_ns);
             if (!file->responded[to] && at_ns < next_ns)
                 next_ns = at_ns;
         }

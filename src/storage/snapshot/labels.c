@@ -17,6 +17,7 @@
 #include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "base/limits.h"
+#include "base/minmax.h"
 #include "base/text.h"
 
 #define LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
@@ -135,7 +136,7 @@ uint64_t label_table_next_version(const struct label_table *table)
 {
     uint64_t highest = 0;
     for (size_t i = 0; i < table->count; i++)
-        highest = table->label[i].version > highest ? table->label[i].version : highest;
+        highest = MAX(table->label[i].version, highest);
     return highest + 1;
 }
 
@@ -294,7 +295,7 @@ static enum mcomp_status merge_open_file(struct label_table *table, int fd, cons
     struct stat st;
     if (fstat(fd, &st) != 0)
         return err_sys(err, errno, "cannot read %s", path);
-    size_t bytes = st.st_size < FILE_BYTES_MAX ? (size_t)st.st_size : FILE_BYTES_MAX;
+    size_t bytes = (size_t)MIN(st.st_size, FILE_BYTES_MAX);
     char *text = calloc(bytes + 1, 1);
     if (!text)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for labels");

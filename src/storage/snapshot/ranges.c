@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/minmax.h"
+
 /** Returns the index of the first range that ends after `address`, or set->count. */
 static size_t find_range(const struct snapshot_ranges *set, uint64_t address)
 {
@@ -45,8 +47,8 @@ void snapshot_ranges_add(struct snapshot_ranges *set, uint64_t start, uint64_t e
         join_closest(set);
     size_t first = start ? find_range(set, start - 1) : 0, last = first;
     for (; last < set->count && set->start[last] <= end; last++) {
-        start = set->start[last] < start ? set->start[last] : start;
-        end = set->end[last] > end ? set->end[last] : end;
+        start = MIN(set->start[last], start);
+        end = MAX(set->end[last], end);
     }
     replace_ranges(set, first, last, start, end);
 }
@@ -54,7 +56,7 @@ void snapshot_ranges_add(struct snapshot_ranges *set, uint64_t start, uint64_t e
 uint64_t snapshot_ranges_next(const struct snapshot_ranges *set, uint64_t address)
 {
     size_t i = find_range(set, address);
-    return i == set->count ? UINT64_MAX : set->start[i] > address ? set->start[i] : address;
+    return i == set->count ? UINT64_MAX : MAX(set->start[i], address);
 }
 
 bool snapshot_ranges_overlap(const struct snapshot_ranges *set, uint64_t start, uint64_t end)
@@ -80,7 +82,7 @@ void snapshot_ranges_clip(const struct snapshot_ranges *set, uint64_t start, uin
 {
     part->count = 0;
     for (size_t i = find_range(set, start); i < set->count && set->start[i] < end; i++)
-        snapshot_ranges_add(part, set->start[i] > start ? set->start[i] : start, set->end[i] < end ? set->end[i] : end);
+        snapshot_ranges_add(part, MAX(set->start[i], start), MIN(set->end[i], end));
     while (part->count > SNAPSHOT_PULL_RANGES_MAX)
         join_closest(part);
 }

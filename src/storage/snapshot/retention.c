@@ -4,10 +4,8 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "storage/snapshot/labels.h"
-
-#define HOUR_NS 3600000000000ull
-#define DAY_NS (24 * HOUR_NS)
 
 static bool is_intact_full(const struct snapshot_entry *entry)
 {
@@ -102,8 +100,8 @@ void retention_choose(const struct retention *retention, const struct snapshot_e
         if (is_pinned(retention, &entries[i]))
             reasons[i] |= RETENTION_PINNED;
     }
-    retain_by_period(entries, count, reasons, HOUR_NS, retention->hourly, RETENTION_HOURLY);
-    retain_by_period(entries, count, reasons, DAY_NS, retention->daily, RETENTION_DAILY);
+    retain_by_period(entries, count, reasons, NS_PER_HOUR, retention->hourly, RETENTION_HOURLY);
+    retain_by_period(entries, count, reasons, NS_PER_DAY, retention->daily, RETENTION_DAILY);
     retain_before_losses(entries, count, reasons);
     retain_bases(entries, count, reasons, keep > 1 ? 2 : 1);
 }

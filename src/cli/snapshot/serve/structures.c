@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/time_units.h"
 #include "cli/place.h"
 #include "core/regions/format.h"
 #include "core/regions/place.h"
@@ -16,7 +17,6 @@
 /* A scan or batch stops after this many blocks, because each is copied into the arena. */
 #define REQUEST_BLOCKS_MAX 256u
 #define READ_ENTRIES 4096u
-#define US_PER_MS 1000u
 
 static const char no_memory[] = "out of memory";
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cli/array/array.h"
 
 #define TIMEOUT_MS 20000u
@@ -104,7 +105,7 @@ static enum mcomp_status compare_elements(struct differ *differ, const struct ch
     enum mcomp_status status = MCOMP_OK;
     for (uint64_t first = 0; status == MCOMP_OK && (first = skip_unchanged(differ, changes, first, &hint)) < elements;
          first += block) {
-        const uint64_t count = elements - first < block ? elements - first : block;
+        const uint64_t count = MIN(elements - first, block);
         status = array_read(&differ->before, first * size, count * size, before, err);
         if (status == MCOMP_OK)
             status = array_read(&differ->after, first * size, count * size, after, err);
@@ -121,8 +122,7 @@ static enum mcomp_status compare_elements(struct differ *differ, const struct ch
 static enum mcomp_status add_differences(struct differ *differ, const struct changes *changes, json_t *json,
                                          struct err *err)
 {
-    const uint64_t elements =
-        differ->before.elements < differ->after.elements ? differ->before.elements : differ->after.elements;
+    const uint64_t elements = MIN(differ->before.elements, differ->after.elements);
     differ->row_elements = array_row_elements(&differ->after);
     differ->ranges = json_array();
     differ->values = json_array();

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "base/units.h"
 #include "cli/array/index.h"
@@ -178,7 +179,7 @@ static json_t *choose_columns(struct element_page *page)
                                   array->info.dimensions > 1 ? output_json_value(column) : json_string("Value"));
         }
         shown->type = field->type;
-        shown->type.bytes = field->type.bytes < VALUE_BYTES_MAX ? field->type.bytes : VALUE_BYTES_MAX;
+        shown->type.bytes = MIN(field->type.bytes, VALUE_BYTES_MAX);
     }
     return headers;
 }
@@ -191,8 +192,8 @@ static json_t *read_cell(struct element_page *page, uint64_t row, const struct p
     const uint64_t node = (address + column->type.bytes - 1) / array->node_bytes;
     if (offset < page->from || offset + column->type.bytes > page->end) {
         uint64_t bytes = (node + 1) * array->node_bytes - address;
-        bytes = bytes < WINDOW_BYTES ? bytes : WINDOW_BYTES;
-        bytes = bytes < array->info.bytes - offset ? bytes : array->info.bytes - offset;
+        bytes = MIN(bytes, WINDOW_BYTES);
+        bytes = MIN(bytes, array->info.bytes - offset);
         page->from = page->end = offset;
         if (node == page->failed_node || array_read(array, offset, bytes, page->window, &page->failure) != MCOMP_OK) {
             page->failed_node = node;

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "base/name.h"
 #include "cli/array/array.h"
 #include "core/structures/siphash.h"
@@ -122,7 +123,7 @@ static enum mcomp_status count_differences(struct differ *differ, struct err *er
     if (!(differ->slots = malloc(SLOTS * sizeof *differ->slots)))
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
     for (uint64_t first = 0, length = UINT64_C(1) << 32; first <= UINT32_MAX;) {
-        const uint64_t last = first + length - 1 < UINT32_MAX ? first + length - 1 : UINT32_MAX;
+        const uint64_t last = MIN(first + length - 1, UINT32_MAX);
         if (compare_range(differ, (struct hash_range){(uint32_t)first, (uint32_t)last}, err) != MCOMP_OK)
             return err->code;
         if (differ->indexed <= PASS_ROWS_MAX) {

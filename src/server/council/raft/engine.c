@@ -11,6 +11,8 @@
 #include "base/clock.h"
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 
 #define HEARTBEAT_MS 100u
 #define ELECTION_MS 500u      /* Randomized up to twice this value. */
@@ -57,13 +59,13 @@ static void fail_with_raft_error(struct engine *engine, int error)
 
 static uint64_t raft_clock_ms(const struct engine *engine)
 {
-    return (clock_mono_ns() - engine->synced_ns) / 1000000;
+    return (clock_mono_ns() - engine->synced_ns) / NS_PER_MS;
 }
 
 void engine_record_sync(struct engine *engine, uint32_t node, uint64_t ms)
 {
-    ms = ms < SLOW_SYNC_MS ? 0 : ms < SYNC_CAP_MS ? ms : SYNC_CAP_MS;
-    engine->slow_sync[node] = (struct slow_sync){(uint32_t)ms, clock_mono_ns() + SYNC_LIFETIME * ms * 1000000};
+    ms = ms < SLOW_SYNC_MS ? 0 : MIN(ms, SYNC_CAP_MS);
+    engine->slow_sync[node] = (struct slow_sync){(uint32_t)ms, clock_mono_ns() + SYNC_LIFETIME * ms * NS_PER_MS};
 }
 
 uint32_t engine_sync_ms(const struct engine *engine, uint32_t node)
@@ -104,7 +106,7 @@ void engine_halt_if_abandoned(const struct engine *engine)
 static void announce_sync(struct engine *engine)
 {
     const uint32_t last_ms = engine_sync_ms(engine, engine->options->self);
-    const uint32_t ms = last_ms > SYNC_MAX_MS ? last_ms : SYNC_MAX_MS;
+    const uint32_t ms = MAX(last_ms, SYNC_MAX_MS);
     for (uint32_t node = 0; node < ENGINE_NODES_MAX; node++)
         engine->send(engine->arg, node, raft_message_encode_heartbeat(0, engine->store.version, ms, NULL));
 }
@@ -119,7 +121,7 @@ static enum mcomp_status sync_store(struct engine *engine, struct err *err)
     if (engine->store.version != version) {
         const uint64_t took_ns = clock_mono_ns() - start_ns;
         engine->synced_ns += took_ns;
-        engine_record_sync(engine, engine->options->self, took_ns / 1000000);
+        engine_record_sync(engine, engine->options->self, took_ns / NS_PER_MS);
     }
     return code;
 }
@@ -329,7 +331,7 @@ void engine_propose(struct engine *engine, const void *bytes, size_t count)
     if (engine->applied == store_last_index(&engine->store))
         engine->progress_ns = clock_mono_ns();
     /* Proposals are repeated until they take effect, and each repetition would delay slow disks further. */
-    if (engine_is_ready_leader(engine) && clock_mono_ns() < engine->progress_ns + ELECTION_MS * UINT64_C(1000000))
+    if (engine_is_ready_leader(engine) && clock_mono_ns() < engine->progress_ns + ELECTION_MS * NS_PER_MS)
         (void)submit_entry(engine, RAFT_COMMAND, bytes, count);
 }
 

@@ -14,6 +14,7 @@
 #include "base/durable_file.h"
 #include "base/file_permissions.h"
 #include "base/le.h"
+#include "base/minmax.h"
 #include "server/council/raft/store_watermark.h"
 
 #define FILE_NAME "log"
@@ -64,7 +65,7 @@ static int write_frame(struct store *store, int fd)
         ssize_t n = write(fd, out.data + done, out.count - done);
         if (n < 0 && errno != EINTR)
             return errno;
-        done += n > 0 ? (size_t)n : 0;
+        done += (size_t)MAX(n, 0);
     }
     return fdatasync(fd) == 0 ? 0 : errno;
 }
@@ -242,7 +243,7 @@ enum mcomp_status store_file_read(struct store *store, struct err *err)
         ssize_t n = read(fd, bytes + done, size - done);
         if (n == 0 || (n < 0 && errno != EINTR))
             error = n == 0 ? EIO : errno;
-        done += n > 0 ? (size_t)n : 0;
+        done += (size_t)MAX(n, 0);
     }
     if (fd >= 0)
         close(fd);

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/time_units.h"
 #include "config/addresses.h"
 #include "copies.pb-c.h"
 #include "net/wire/wire.h"
@@ -264,7 +265,7 @@ static void drop_unresponsive(struct transport *transport, uint64_t now_ns)
         next = inbound->next;
         if (stalled)
             inbound->received_ns = now_ns;
-        const uint64_t sync_ns = engine_sync_ms(transport->engine, inbound->node) * UINT64_C(1000000);
+        const uint64_t sync_ns = engine_sync_ms(transport->engine, inbound->node) * NS_PER_MS;
         if (now_ns <= inbound->received_ns + PEER_TIMEOUT_NS + sync_ns)
             continue;
         if (!inbound->refused)

@@ -9,6 +9,8 @@
 #include "base/clock.h"
 #include "base/keep_alive.h"
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "net/daemon/rights.h"
 #include "server/gateway/http2/internal.h"
 
@@ -18,9 +20,8 @@
 #define QUEUED_FRAMES_MAX (4u * HTTP2_STREAMS_MAX) /* Input waits while more frames than this cannot be written. */
 #define BATCHES_MAX 8u /* output batches in one flush, so that other connections get their turn */
 #define KEEPALIVE_S 900
-#define NOTICE_NS                                                                                                      \
-    250000000u                 /* The final GOAWAY follows after this time, even if the peer does not answer the PING. \
-                                */
+/* The final GOAWAY follows after this time, even if the peer does not answer the PING. */
+#define NOTICE_NS 250000000u
 #define REFUSING_NS 500000000u /* time allowed for the first calls of a refused client to arrive */
 #define TRIM_NS 1000000000u    /* TLS buffers are released after this much idle time. */
 #define HOLD_NS 1000000000u    /* A held rejection is sent after this much silence, or this long before the deadline. */
@@ -147,9 +148,9 @@ void connection_count_reset(struct http2_connection *connection)
 {
     static const char reason[] =
         "the client cancels more than 10000 calls a second on one connection: cancel fewer, or use more connections";
-    const uint64_t cost_ns = 1000000000u / HTTP2_RESETS_PER_S;
+    const uint64_t cost_ns = NS_PER_S / HTTP2_RESETS_PER_S;
     uint64_t now_ns = clock_mono_ns();
-    connection->resets_paid_ns = (connection->resets_paid_ns > now_ns ? connection->resets_paid_ns : now_ns) + cost_ns;
+    connection->resets_paid_ns = MAX(connection->resets_paid_ns, now_ns) + cost_ns;
     if (connection->resets_paid_ns - now_ns <= HTTP2_RESETS_BURST * cost_ns || connection->state == CONNECTION_DRAINING)
         return;
     log_closing(connection, MCOMP_RESOURCE_EXHAUSTED, reason);
@@ -161,7 +162,7 @@ void connection_count_reset(struct http2_connection *connection)
 static ssize_t send_cb(nghttp2_session *session UNUSED, const uint8_t *data, size_t bytes, int flags UNUSED, void *arg)
 {
     struct http2_server *server = ((struct http2_connection *)arg)->server;
-    size_t space = sizeof server->out - server->out_used, count = bytes < space ? bytes : space;
+    size_t space = sizeof server->out - server->out_used, count = MIN(bytes, space);
     memcpy(server->out + server->out_used, data, count);
     server->out_used += count;
     server->is_out_full = count < bytes;

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
 
 #define TIMEOUT_DIGITS_MAX 9u /* The specification allows 8, but some releases of gRPC send "100000000n". */
@@ -40,7 +41,7 @@ bool grpc_parse_timeout(const uint8_t *value, size_t bytes, uint32_t *timeout_ms
     default:
         return false;
     }
-    *timeout_ms = count < GRPC_TIMEOUT_MS_MAX ? (uint32_t)count : GRPC_TIMEOUT_MS_MAX;
+    *timeout_ms = (uint32_t)MIN(count, GRPC_TIMEOUT_MS_MAX);
     return true;
 }
 

@@ -10,6 +10,7 @@
 #include <sys/queue.h>
 
 #include "base/log_limit.h"
+#include "base/time_units.h"
 #include "server/conn/connected_users.h"
 #include "server/gateway/http2/server.h"
 
@@ -170,7 +171,7 @@ static inline void connection_mark_dirty(struct http2_connection *connection)
 /** Returns true if at least `timeout_ns` have passed since `tick`. */
 static inline bool has_expired(const struct http2_server *server, uint64_t tick, uint64_t timeout_ns)
 {
-    return server->tick > tick && (server->tick - tick - 1) * TICK_MS * UINT64_C(1000000) >= timeout_ns;
+    return server->tick > tick && (server->tick - tick - 1) * TICK_MS * NS_PER_MS >= timeout_ns;
 }
 
 /** Returns the error code of a GOAWAY that refuses a connection for this reason. */

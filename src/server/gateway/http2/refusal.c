@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "server/gateway/http2/headers.h"
 #include "server/gateway/http2/internal.h"
 
@@ -58,7 +59,7 @@ static void add_string(struct http2_refusal *refusal, const char *text)
 {
     uint8_t *at = refusal->trailers + refusal->trailer_bytes;
     size_t bytes = strlen(text);
-    *at++ = (uint8_t)(bytes < HPACK_PREFIX_MAX ? bytes : HPACK_PREFIX_MAX);
+    *at++ = (uint8_t)MIN(bytes, HPACK_PREFIX_MAX);
     if (bytes >= HPACK_PREFIX_MAX) {
         size_t rest = bytes - HPACK_PREFIX_MAX;
         for (; rest >= 0x80; rest >>= 7)
@@ -118,7 +119,7 @@ static bool answer_frame(struct http2_refusal *refusal, struct channel *channel)
 bool refusal_process(struct http2_refusal *refusal, struct channel *channel, const uint8_t *input, size_t bytes)
 {
     for (size_t at = 0; at < bytes;) {
-        size_t skipped = refusal->skip < bytes - at ? refusal->skip : bytes - at;
+        size_t skipped = MIN(refusal->skip, bytes - at);
         refusal->skip -= skipped;
         at += skipped;
         if (at < bytes)

@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "server/gateway/http2/headers.h"
 #include "server/gateway/http2/internal.h"
 
@@ -13,7 +15,6 @@
 #define HEADER_BYTES_FATAL (4u * HTTP2_HEADER_BYTES_MAX)
 /* The memory of a running call cannot be reclaimed, so its further messages must be small. */
 #define STREAMED_MESSAGE_BYTES_MAX 16384u
-#define NS_PER_MS UINT64_C(1000000)
 
 #define EQUALS(bytes, count, literal) \
     ((count) == sizeof(literal) - 1 && memcmp(bytes, literal, sizeof(literal) - 1) == 0)
@@ -215,7 +216,7 @@ static bool accepts_input(const struct grpc_stream *stream)
 /** Copies input to `to` until that has `capacity` bytes. Returns the number of bytes copied. */
 static size_t fill(uint8_t *to, size_t used, size_t capacity, const uint8_t *input, size_t bytes)
 {
-    size_t count = capacity - used < bytes ? capacity - used : bytes;
+    size_t count = MIN(capacity - used, bytes);
     memcpy(to + used, input, count);
     return count;
 }

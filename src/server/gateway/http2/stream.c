@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "server/gateway/http2/headers.h"
 #include "server/gateway/http2/internal.h"
 
@@ -185,7 +186,7 @@ bool grpc_stream_has_headroom(const struct grpc_stream *stream)
 {
     const struct http2_connection *connection = stream->connection;
     uint64_t own = connection->share->bytes, quarter = connection->server->options.max_buffers / 4;
-    return share_has_space(connection, own < quarter ? own : quarter);
+    return share_has_space(connection, MIN(own, quarter));
 }
 
 bool grpc_stream_reserve(struct grpc_stream *stream, size_t bytes)
@@ -239,7 +240,7 @@ static ssize_t offer_output_cb(nghttp2_session *session, int32_t id, uint8_t *bu
         if (nghttp2_submit_trailer(session, id, fields, fill_status(stream, fields)) != 0)
             return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
-    return (ssize_t)(left < capacity ? left : capacity);
+    return (ssize_t)MIN(left, capacity);
 }
 
 void stream_take_output(struct grpc_stream *stream, uint8_t *to, size_t bytes)

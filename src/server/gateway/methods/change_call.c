@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/gateway/methods/change_call.h"
 
+#include "base/minmax.h"
 #include "config/config.h"
 #include "core/structures/dict_long.h"
 #include "mcomp.pb-c.h"
@@ -76,7 +77,7 @@ static void submit_change(void *arg, struct resource *resource)
 static size_t max_response_bytes(const struct config *config)
 {
     size_t bytes = dict_long_max_bytes(config->server.max_message) + 2 * (size_t)DICT_KEY_BYTES_MAX;
-    return bytes < GRPC_MESSAGE_BYTES_MAX ? bytes : GRPC_MESSAGE_BYTES_MAX;
+    return MIN(bytes, GRPC_MESSAGE_BYTES_MAX);
 }
 
 /** A step that returns a value must reserve memory for the longest one, although most are short. Only a few such

@@ -11,6 +11,8 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/methods/snapshot_call.h"
 #include "snapclient/download.h"
@@ -54,7 +56,7 @@ static void log_warning(const void *arg UNUSED, const char *text)
 static enum mcomp_status buffer_output(void *arg, const void *data, size_t bytes, struct err *err)
 {
     struct fetch *fetch = arg;
-    size_t skipped = fetch->to_skip < bytes ? (size_t)fetch->to_skip : bytes;
+    size_t skipped = (size_t)MIN(fetch->to_skip, bytes);
     fetch->to_skip -= skipped;
     bytes -= skipped;
     if (bytes == 0)
@@ -206,7 +208,7 @@ static void fail_fetch(struct fetch *fetch)
 static bool send_response(struct fetch *fetch)
 {
     Mcomp__Api__V1__FetchSnapshotResponse response = MCOMP__API__V1__FETCH_SNAPSHOT_RESPONSE__INIT;
-    size_t bytes = fetch->used < RESPONSE_DATA_BYTES ? fetch->used : RESPONSE_DATA_BYTES;
+    size_t bytes = MIN(fetch->used, RESPONSE_DATA_BYTES);
     response.snapshot = fetch->has_responded ? NULL : &fetch->snapshot;
     if (!fetch->has_responded)
         response.warning = (ProtobufCBinaryData){strlen(fetch->download.warning), (uint8_t *)fetch->download.warning};
@@ -278,7 +280,7 @@ void handle_fetch_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
                                         .ranges = &fetch->whole_grid,
                                         .warn = log_warning};
     memcpy(fetch->download.name, name, strlen(name) + 1);
-    if (__builtin_mul_overflow(request->max_age_ms, 1000000u, &fetch->download.max_age_ns))
+    if (__builtin_mul_overflow(request->max_age_ms, NS_PER_MS, &fetch->download.max_age_ns))
         fetch->download.max_age_ns = UINT64_MAX;
     fetch->offset = fetch->to_skip = (uint64_t)request->offset;
     start_step(fetch);

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/minmax.h"
 #include "client/growth.h"
 #include "client/regions/handle.h"
 
@@ -11,7 +12,7 @@
 uint32_t range_transfer_bytes_max(const struct rpc *rpc)
 {
     uint64_t max_message = mcomp_max_message(rpc_grid(rpc));
-    return max_message < TRANSFER_BYTES_MAX ? (uint32_t)max_message : TRANSFER_BYTES_MAX;
+    return (uint32_t)MIN(max_message, TRANSFER_BYTES_MAX);
 }
 
 enum mcomp_status range_check(const struct range *range, const struct rpc *rpc, struct err *err)

@@ -8,6 +8,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/time_units.h"
 #include "client/impersonation.h"
 
 static struct snapshot_call *calls; /* list of calls in progress; used only by the gateway's thread */
@@ -173,7 +174,7 @@ Mcomp__Api__V1__Snapshot snapshot_to_message(const char *name, const Mcomp__Snap
 {
     Mcomp__Api__V1__Snapshot message = MCOMP__API__V1__SNAPSHOT__INIT;
     message.name = (ProtobufCBinaryData){strlen(name), (uint8_t *)name};
-    message.time_ms = header ? (int64_t)(header->cut_utc_ns / 1000000u) : 0;
+    message.time_ms = header ? (int64_t)(header->cut_utc_ns / NS_PER_MS) : 0;
     message.size_bytes = (int64_t)bytes;
     return message;
 }

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/methods/snapshot_call.h"
 #include "server/gateway/token.h"
@@ -256,8 +258,8 @@ static bool has_slow_node(const struct list_call *state)
 static void collect_lists(void *arg)
 {
     struct list_call *state = arg;
-    uint64_t half_left_ns = (uint64_t)rpc_time_left_ms(state->call.rpc) * 1000000u / 2;
-    bool has_list = query_lists(state, half_left_ns < LIST_TIMEOUT_NS ? half_left_ns : LIST_TIMEOUT_NS);
+    uint64_t half_left_ns = (uint64_t)rpc_time_left_ms(state->call.rpc) * NS_PER_MS / 2;
+    bool has_list = query_lists(state, MIN(half_left_ns, LIST_TIMEOUT_NS));
     if (!has_list && state->err.code != MCOMP_PERMISSION_DENIED && has_slow_node(state))
         has_list = query_lists(state, SNAPSHOT_CALL_TIMEOUT_NS);
     if (has_list && !(state->copies = listing_merge(state->nodes, state->call.config.nodes, &state->count)))

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "server/migration/bounds.h"
 #include "server/migration/reclaim/resize.h"
 #include "server/migration/shared.h"
@@ -121,7 +122,7 @@ static enum mcomp_status try_copy_away(const struct node_map *map, const struct 
     uint64_t bytes = extent->part.entry.info.bytes;
     if (!extent->is_movable || (++failed->count > FAILED_COPIES_MAX && bytes >= failed->min_bytes))
         return report_no_move(map);
-    failed->min_bytes = bytes < failed->min_bytes ? bytes : failed->min_bytes;
+    failed->min_bytes = MIN(bytes, failed->min_bytes);
     return copy_away(map, extent, avoided, true);
 }
 
@@ -142,8 +143,8 @@ static enum mcomp_status shift(const struct node_map *map, struct extent *extent
 /** Returns by how much a part should slide into a gap, so that the goal gains `missing` bytes, or 0 if it cannot. */
 static uint64_t choose_slide(const struct extent *extent, uint64_t gap, uint64_t missing)
 {
-    uint64_t bytes = missing > extent->min_slide ? missing : extent->min_slide;
-    return gap < extent->min_slide ? 0 : gap < bytes ? gap : bytes;
+    uint64_t bytes = MAX(missing, extent->min_slide);
+    return gap < extent->min_slide ? 0 : MIN(gap, bytes);
 }
 
 /** Brings free memory one region closer to the gap after `pivot`. The farthest gap that is needed goes first, and
@@ -183,7 +184,7 @@ static enum mcomp_status widen_gap(const struct node_map *map, struct extent *pi
     for (int direction = 1; direction >= -1 && status == MCOMP_RESOURCE_EXHAUSTED && free_bytes >= bytes;
          direction -= 2)
         status = slide_away(map, pivot, direction, missing);
-    avoided = (struct region_span){low->to, high->from > avoided.to ? high->from : avoided.to};
+    avoided = (struct region_span){low->to, MAX(high->from, avoided.to)};
     struct failed_copies failed = {.min_bytes = UINT64_MAX};
     for (struct extent *extent = pivot + 1; status == MCOMP_RESOURCE_EXHAUSTED && extent <= high; extent++)
         status = try_copy_away(map, extent, avoided, &failed);
@@ -203,7 +204,7 @@ static enum mcomp_status evict(const struct node_map *map, struct extent *extent
     /* All parts slide to the same side, or they could push each other back and forth. */
     uint64_t below = distance(map->extent, &(struct extent){.from = span.from}),
              above = distance(&(struct extent){.to = span.to}, map->extent + map->count - 1);
-    if (extent->to - extent->from <= (below > above ? below : above) &&
+    if (extent->to - extent->from <= MAX(below, above) &&
         (status = migration_check_no_raw_data(context, context->node->number)) == MCOMP_OK)
         status = below > above ? slide_away(map, extent, -1, extent->to - round_down(span.from))
                                : slide_away(map, extent - 1, 1, round_up(span.to) - extent->from);
@@ -266,7 +267,7 @@ enum mcomp_status gaps_open_after(struct migration_context *context, const char 
 
 enum mcomp_status gaps_open(struct migration_context *context, uint64_t bytes)
 {
-    return open_gap(context, NULL, round_up(bytes < context->node->size ? bytes : context->node->size));
+    return open_gap(context, NULL, round_up(MIN(bytes, context->node->size)));
 }
 
 /** Returns the longest part in the span, which has the fewest gaps to choose from, or NULL. */

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "core/structures/dict_layout.h"
 #include "server/migration/shared.h"
 #include "server/migration/slot_mover.h"
@@ -82,7 +84,7 @@ static enum segment_outcome count_live_bytes(struct pack *pack, uint32_t block, 
         .from_block = copy, .released_ids = pack->mover.garbage.id, .released_count = pack->mover.garbage.count};
     if (outcome != SEGMENT_DONE)
         return outcome;
-    return dict_count_live_bytes(&lookup->dict, &full, lookup->now_us / 1000, &pack->mover.compaction, bytes)
+    return dict_count_live_bytes(&lookup->dict, &full, lookup->now_us / US_PER_MS, &pack->mover.compaction, bytes)
                ? SEGMENT_DONE
                : SEGMENT_UNDONE;
 }
@@ -95,7 +97,7 @@ static enum segment_outcome sample_blocks(void *arg, const struct executor *exec
     enum segment_outcome outcome = slot_mover_load(&pack->mover, executor);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    uint32_t samples = dict->used < SAMPLED_BLOCKS ? dict->used : SAMPLED_BLOCKS;
+    uint32_t samples = MIN(dict->used, SAMPLED_BLOCKS);
     uint64_t live_bytes = 0, block_bytes = DICT_BLOCK_SPACE_BYTES * pack->options.fill_percent / 100;
     for (uint32_t i = 0; i < samples; i++) {
         uint32_t bytes = DICT_BLOCK_SPACE_BYTES; /* A locked block counts as full. */
@@ -165,7 +167,7 @@ static bool plan_relocation(struct pack *pack)
     /* A block's slots may move in several steps. If writers fill the target block in between, the remaining slots need
      * another one. With `first` > 0 there may be no empty block among the used ones, so unused blocks qualify too. */
     uint32_t limit = first > 0 ? pack->mover.blocks : pack->mover.lookup.dict.used;
-    pack->end_block = end = end < limit ? end : limit;
+    pack->end_block = end = MIN(end, limit);
     bool has_moves = false;
     for (uint32_t block = 0; block < pack->mover.blocks; block++) {
         if (pack->new_block[block] == 0 || (first <= block && block < end))
@@ -219,7 +221,7 @@ static bool update_used_blocks(void *owner, struct dict *dict, const uint8_t *re
     if (pack->phase == PACK_TRUNCATE)
         dict_drop_unmapped_blocks(dict, region + DICT_TABLE_AT);
     else if (pack->end_block <= dict->blocks)
-        dict->used = pack->end_block > dict->used ? pack->end_block : dict->used;
+        dict->used = MAX(pack->end_block, dict->used);
     else
         return false;
     return true;

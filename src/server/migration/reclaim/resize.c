@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "client/regions/epochs.h"
 #include "core/regions/entry_copy.h"
@@ -90,7 +91,7 @@ enum mcomp_status resize_trim(struct migration_context *context, struct migratio
 {
     uint64_t old_bytes = part->entry.info.bytes, old_floor = part->shrink.floor_bytes;
     for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && part->entry.info.bytes == old_bytes; i++) {
-        uint64_t bytes = dict_block_offset(&part->dict, blocks > part->dict.used ? blocks : part->dict.used);
+        uint64_t bytes = dict_block_offset(&part->dict, MAX(blocks, part->dict.used));
         if (bytes >= old_bytes || part->shrink.floor_bytes != old_floor)
             return MCOMP_OK;
         enum mcomp_status status = commit_trim(context, part, bytes);

@@ -2,6 +2,7 @@
 #include "server/migration/reclaim/shortage.h"
 
 #include "base/clock.h"
+#include "base/time_units.h"
 #include "client/regions/reclaim.h"
 #include "server/migration/reclaim/gaps.h"
 #include "server/migration/bounds.h"
@@ -10,11 +11,10 @@
 #include "server/migration/update.h"
 #include "storage/segment/segment.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define POLL_NS (SECOND_NS / 200)
-#define WAIT_NS SECOND_NS /* After this long, a waiting step makes do with what has been freed. */
-#define WAIT_NS_MAX (30 * SECOND_NS)
-#define EARLY_RECLAIM_NS (2 * SECOND_NS)
+#define POLL_NS (NS_PER_S / 200)
+#define WAIT_NS NS_PER_S /* After this long, a waiting step makes do with what has been freed. */
+#define WAIT_NS_MAX (30 * NS_PER_S)
+#define EARLY_RECLAIM_NS (2 * NS_PER_S)
 #define SCARCE_DIVISOR 4u /* Memory is scarce if less than this fraction of the grid is free. */
 
 /** The search for memory for one demand. */
@@ -154,7 +154,7 @@ static enum mcomp_status close_gaps(struct shortage *shortage)
 /** Returns true if all remedies have failed for this part within a second, and no memory has been freed since. */
 static bool has_just_failed(const struct shortage *shortage, const struct shortage_history *history)
 {
-    return history->refused_offset == shortage->demand->offset && clock_mono_ns() < history->refused_ns + SECOND_NS &&
+    return history->refused_offset == shortage->demand->offset && clock_mono_ns() < history->refused_ns + NS_PER_S &&
            count_free_bytes(shortage->context) <= history->refused_free_bytes;
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/units.h"
 #include "core/snapshot/number.h"
 #include "core/structures/dict_layout.h"
@@ -86,8 +87,8 @@ static uint64_t count_kept_blocks(const struct migration_part *part, const struc
     uint64_t least = PART_BLOCKS_MIN;
     if (!hash_range_is_set(part->dict.range) && dict_block_offset(&part->dict, PART_BLOCKS_MIN) < DICT_SMALLEST_BYTES)
         least = (DICT_SMALLEST_BYTES - part->dict.first) / DICT_BLOCK_BYTES;
-    least = floor > least ? floor : least;
-    return blocks > least ? blocks : least;
+    least = MAX(floor, least);
+    return MAX(blocks, least);
 }
 
 static bool is_worth_shrinking(struct migration_context *context, const struct migration_part *part,

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "server/names/directory/extent.h"
 
 #define SLOTS_PER_PAGE (REGION_PAGE_BYTES / REGION_ENTRY_BYTES)
@@ -122,7 +123,7 @@ static enum segment_outcome decode_page(const struct node *node, struct region_d
 {
     uint8_t bytes[REGION_PAGE_BYTES];
     uint32_t first = page * SLOTS_PER_PAGE, count = directory->header.used - first;
-    count = count < SLOTS_PER_PAGE ? count : SLOTS_PER_PAGE;
+    count = MIN(count, SLOTS_PER_PAGE);
     enum segment_outcome outcome = segment_read(node->segment, region_entry_address(node->size, first + count - 1),
                                                 (size_t)count * REGION_ENTRY_BYTES, bytes, may_sleep);
     for (uint32_t i = 0; i < count && outcome == SEGMENT_DONE; i++) {

@@ -3,6 +3,7 @@
 #include <float.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/varint.h"
 #include "server/migration/seal.h"
 #include "server/request/request.h"
@@ -101,7 +102,7 @@ static enum segment_outcome gather_part(struct gather *gather, struct table_part
     struct dict_batch batch;
     enum segment_outcome outcome = dict_batch_begin(&batch, gather->executor, &part->structure, gather->err);
     for (uint32_t length; count > 0 && outcome == SEGMENT_DONE; count -= length) {
-        length = count < DICT_BATCH_WINDOW ? count : DICT_BATCH_WINDOW;
+        length = MIN(count, DICT_BATCH_WINDOW);
         for (uint32_t i = 0; i < length; i++) {
             const struct table_id id = table_next_id(&gather->format, &gather->next_id);
             window[i] = (struct dict_batch_key){.data = id.data, .bytes = id.bytes};

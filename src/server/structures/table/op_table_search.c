@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "core/tables/score.h"
 #include "server/structures/dict_message.h"
 #include "server/structures/table/table_walk.h"
@@ -72,7 +73,7 @@ static enum segment_outcome scan_slice(struct table_walk *walk, struct id_list *
         (uint64_t)DICT_BLOCK_BYTES * longest / (longest + table_row_bytes(format) + DICT_ENTRY_HEADER_BYTES);
     uint64_t blocks = (uint64_t)(list->limit - list->start) / (bytes + 1);
     enum segment_outcome outcome;
-    blocks = blocks < SCAN_BLOCKS_MAX ? blocks : SCAN_BLOCKS_MAX;
+    blocks = MIN(blocks, SCAN_BLOCKS_MAX);
     do { /* Rows that are added meanwhile may exceed that bound. */
         list->end = list->start;
         list->has_overflowed = false;
@@ -143,12 +144,12 @@ static void search_block(struct table_walk *walk)
     struct search *search = walk->visitor.arg;
     const struct table_format *format = &walk->format;
     uint32_t most = sizeof search->decoded / sizeof(float) / format->width;
-    most = most < SCORER_ROWS ? most : SCORER_ROWS;
+    most = MIN(most, SCORER_ROWS);
     if (walk->is_partial)
         filter_entries(walk);
     for (uint32_t first = 0, count; first < walk->count; first += count) {
         const uint8_t *decoded[SCORER_ROWS];
-        count = walk->count - first < most ? walk->count - first : most;
+        count = MIN(walk->count - first, most);
         for (uint32_t i = 0; format->weight_type != TABLE_FLOAT32 && i < count; i++) {
             table_decode(format->weight_type, walk->value[first + i], format->width,
                          search->decoded + i * format->width);

@@ -8,6 +8,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
 #include "core/structures/table_block.h"
 #include "core/tables/optimizer.h"
 #include "server/structures/multi_step.h"
@@ -119,7 +120,7 @@ static enum segment_outcome list_rows(struct table_step *step, uint64_t *store_b
     const Mcomp__V1__TableIds *ids = step->message->ids;
     const uint8_t *at = ids->ids.data;
     uint64_t max_message = step->executor->node->max_message;
-    uint64_t limit = max_message < STORED_BYTES_MAX ? max_message : STORED_BYTES_MAX;
+    uint64_t limit = MIN(max_message, STORED_BYTES_MAX);
     uint8_t *keys = step->keys;
     memset(step->set, 0, sizeof step->set);
     step->row_count = 0;
@@ -388,7 +389,7 @@ static enum segment_outcome split_block(struct table_step *step, uint32_t index)
                                  .key = step->entry[index].key.data,
                                  .key_bytes = step->entry[index].key.bytes,
                                  .entry_bytes = step->entry[index].key.bytes + segment_bytes_of(step, index),
-                                 .attempts = attempts < LAST_ATTEMPT ? attempts : LAST_ATTEMPT};
+                                 .attempts = MIN(attempts, LAST_ATTEMPT)};
     enum segment_outcome outcome = dict_lookup_find(&lookup);
     if (outcome == SEGMENT_DONE && lookup.block == step->entry[index].block)
         outcome = dict_lookup_free_space_for(&lookup, others, count);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/crc32.h"
+#include "base/minmax.h"
 #include "core/structures/table_block.h"
 #include "server/structures/dict_message.h"
 
@@ -79,7 +80,7 @@ static enum segment_outcome list_runs(struct table_walk *walk, struct run_list *
     const struct table_part *part = &walk->part;
     uint32_t words[CHUNK_SLOTS];
     while (*slot < end) {
-        uint32_t count = end - *slot < CHUNK_SLOTS ? end - *slot : CHUNK_SLOTS;
+        uint32_t count = MIN(end - *slot, CHUNK_SLOTS);
         enum segment_outcome outcome =
             segment_read(walk->executor->node->segment, part->structure.offset + dict_slot_offset(*slot),
                          count * DICT_WORD_BYTES, words, true);

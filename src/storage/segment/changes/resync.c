@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/test_defects.h"
 #include "storage/segment/changes/changes.h"
 #include "storage/segment/changes/notes.h"
@@ -47,7 +48,7 @@ static unsigned __int128 nh_hash_update(unsigned __int128 sum, const uint8_t *by
 uint64_t stripe_length(const struct segment *segment, uint32_t stripe)
 {
     uint64_t remaining = segment->size - (uint64_t)stripe * STRIPE_BYTES;
-    return remaining < STRIPE_BYTES ? remaining : STRIPE_BYTES;
+    return MIN(remaining, STRIPE_BYTES);
 }
 
 static unsigned __int128 hash_data(const struct segment *segment, uint32_t stripe, uint64_t key,
@@ -201,7 +202,7 @@ void segment_resync_stripe(struct segment *segment, uint32_t stripe)
 static void record_part(struct segment *segment, const struct lane_place *part)
 {
     for (uint64_t at = 0; at < part->bytes; at += RECORDING_EXTRA_BYTES / 2) {
-        uint64_t bytes = part->bytes - at < RECORDING_EXTRA_BYTES / 2 ? part->bytes - at : RECORDING_EXTRA_BYTES / 2;
+        uint64_t bytes = MIN(part->bytes - at, RECORDING_EXTRA_BYTES / 2);
         struct change_log *changes = recording_reserve_for_resync(segment->recorder, RECORDING_EXTRA_BYTES);
         recording_put_bytes(changes, (const uint8_t *)part->at + at, bytes);
         recording_end(changes, RECORDING_EXTRA_BYTES);

@@ -6,7 +6,6 @@
 #include "base/float16.h"
 #include "storage/segment/numeric/vectors.h"
 
-
 #define LANES_OF_SUM 16u   /* Independent partial sums, in pairs: GCC 16 vectorizes single ones badly. */
 #define LEAF_ELEMENTS 512u /* A longer sum is split in halves, so that its error grows only with the logarithm. */
 

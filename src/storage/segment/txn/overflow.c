@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/lock_guard.h"
+#include "base/minmax.h"
 #include "storage/segment/rescue.h"
 #include "storage/segment/txn/overflow.h"
 
@@ -114,7 +115,7 @@ enum mcomp_status overflow_open(struct overflow_area *overflow, const char *grid
     object_name(overflow->name, grid, node, OBJECT_RECORDS);
     pthread_mutex_init(&overflow->lock, NULL);
     overflow->fd = -1;
-    overflow->pages_max = pages_for(limit > MIN_LIMIT_BYTES ? limit : MIN_LIMIT_BYTES);
+    overflow->pages_max = pages_for(MAX(limit, MIN_LIMIT_BYTES));
     overflow->pages = overflow->pages_max * ADDRESS_SPACE_FACTOR;
     overflow->all_claimed = is_new;
     if (is_new)

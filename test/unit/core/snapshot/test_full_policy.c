@@ -7,9 +7,10 @@
 
 #include <cmocka.h>
 
+#include "base/time_units.h"
 #include "core/snapshot/full_policy.h"
 
-#define MINUTE_NS (FULL_POLICY_HOUR_NS / 60)
+#define MINUTE_NS (NS_PER_HOUR / 60)
 #define DAY_ROUNDS 1440u
 #define PAGES 100000u
 
@@ -52,14 +53,14 @@ static uint32_t run(struct simulation *sim, uint32_t rounds, uint64_t pages)
 
 static void idle_grid_writes_one_full_file_a_day(void **state UNUSED)
 {
-    struct simulation sim = start(MINUTE_NS, FULL_POLICY_HOUR_NS, FULL_POLICY_HOUR_NS);
+    struct simulation sim = start(MINUTE_NS, NS_PER_HOUR, NS_PER_HOUR);
     assert_int_equal(run(&sim, DAY_ROUNDS - 1, 0), 0);
     assert_int_equal(run(&sim, 1, 0), 1);
 }
 
 static void changes_reach_a_full_file_within_full_interval(void **state UNUSED)
 {
-    struct simulation sim = start(MINUTE_NS, FULL_POLICY_HOUR_NS, 0);
+    struct simulation sim = start(MINUTE_NS, NS_PER_HOUR, 0);
     assert_int_equal(run(&sim, DAY_ROUNDS, 1), 24);
     assert_int_equal(run(&sim, 100, 0), 0);
     assert_int_equal(run(&sim, 1, 1), 1);
@@ -67,14 +68,14 @@ static void changes_reach_a_full_file_within_full_interval(void **state UNUSED)
 
 static void differentials_together_stay_near_the_size_of_the_base(void **state UNUSED)
 {
-    struct simulation sim = start(MINUTE_NS, FULL_POLICY_HOUR_NS, 0);
+    struct simulation sim = start(MINUTE_NS, NS_PER_HOUR, 0);
     assert_int_equal(run(&sim, 4, PAGES / 10), 0);
     assert_int_equal(run(&sim, 1, PAGES / 10), 1);
 }
 
 static void retention_periods_get_a_full_file_each(void **state UNUSED)
 {
-    struct simulation sim = start(MINUTE_NS, FULL_POLICY_DAY_NS, FULL_POLICY_HOUR_NS);
+    struct simulation sim = start(MINUTE_NS, NS_PER_DAY, NS_PER_HOUR);
     assert_int_equal(run(&sim, DAY_ROUNDS, 1), 24);
 }
 
@@ -88,7 +89,7 @@ static void equal_intervals_skip_only_idle_rounds(void **state UNUSED)
 
 static void failing_full_rounds_alternate_with_differentials(void **state UNUSED)
 {
-    struct simulation sim = start(MINUTE_NS, FULL_POLICY_HOUR_NS, 0);
+    struct simulation sim = start(MINUTE_NS, NS_PER_HOUR, 0);
     assert_int_equal(run(&sim, 59, 1), 0);
     full_policy_on_failure(&sim.policy, true);
     assert_int_equal(run(&sim, 1, 1), 0);
@@ -99,7 +100,7 @@ static void failing_full_rounds_alternate_with_differentials(void **state UNUSED
 
 static void no_differential_reaches_the_round_gap(void **state UNUSED)
 {
-    struct simulation sim = start(MINUTE_NS / 60, FULL_POLICY_DAY_NS, 0);
+    struct simulation sim = start(MINUTE_NS / 60, NS_PER_DAY, 0);
     assert_int_equal(run(&sim, FULL_POLICY_ROUNDS_MAX - 1, 0), 0);
     assert_true(sim.now.round < round_number_behind_gap(sim.policy.base.round));
     full_policy_on_failure(&sim.policy, true);

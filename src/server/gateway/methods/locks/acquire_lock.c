@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "api.pb-c.h"
+#include "base/minmax.h"
+#include "base/time_units.h"
 #include "client/queue.h"
 #include "client/submit.h"
 #include "server/gateway/methods/locks/lock_call.h"
@@ -38,7 +40,7 @@ static uint32_t wait_left_ms(const struct acquisition *acquisition, uint64_t at_
 
 static void note_renewal(struct acquisition *acquisition, const struct query *query)
 {
-    acquisition->renewed_ns = query->sent_ns > acquisition->renewed_ns ? query->sent_ns : acquisition->renewed_ns;
+    acquisition->renewed_ns = MAX(query->sent_ns, acquisition->renewed_ns);
 }
 
 /* ---- finishing ---- */
@@ -181,7 +183,7 @@ static void send_take(void *arg)
     acquisition->take.lock = acquisition->lookup.text;
     acquisition->take.shared = acquisition->request->shared;
     int64_t waited_ms = acquisition->request->waited_ms;
-    acquisition->take.earlier_wait_ms = waited_ms < UINT32_MAX ? (uint32_t)waited_ms : UINT32_MAX;
+    acquisition->take.earlier_wait_ms = (uint32_t)MIN(waited_ms, UINT32_MAX);
     acquisition->take.wait_ms = rpc_is_interrupted(rpc) ? 0 : wait_left_ms(acquisition, clock_mono_ns());
     acquisition->take_query = query_create(WIRE_OP_TAKE, &acquisition->take, read_take_result, acquisition);
     acquisition->take_query.begun_ns = acquisition->lookup.started_ns;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/name.h"
+#include "base/time_units.h"
 #include "client/regions/lock_place.h"
 #include "client/regions/strict_names.h"
 #include "client/submit.h"

@@ -9,8 +9,6 @@
 
 #define LOCK_TICKET 1u /* the only ticket of each owner */
 
-#define NS_PER_MS UINT64_C(1000000)
-
 /** Finds the address for a lock request. At first this is the one that makes the directory's node resolve `text`.
  *
  *  Addresses are never cached. After a region was dropped or the grid restored, a stale one would give the lock a

@@ -7,6 +7,7 @@
 #include "api.pb-c.h"
 #include "base/crc32.h"
 #include "base/text.h"
+#include "base/time_units.h"
 #include "client/queue.h"
 #include "client/submit.h"
 #include "server/gateway/methods/locks/lock_call.h"
