@@ -158,7 +158,7 @@ void connected_users_fill_status(struct arena *arena, Mcomp__V1__StatusResult *r
 {
     Mcomp__V1__ConnectedUser *users = arena_alloc(arena, STATUS_USERS_MAX * sizeof *users),
                              **list = arena_alloc(arena, STATUS_USERS_MAX * sizeof(void *));
-    char(*addresses)[OPLOG_CLIENT_TEXT_BYTES] = arena_alloc(arena, STATUS_USERS_MAX * sizeof *addresses);
+    char (*addresses)[OPLOG_CLIENT_TEXT_BYTES] = arena_alloc(arena, STATUS_USERS_MAX * sizeof *addresses);
     size_t count = 0;
     if (!users || !list || !addresses)
         return;

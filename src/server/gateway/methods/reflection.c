@@ -43,8 +43,10 @@ enum element_kind { NO_SYMBOL, ELEMENT_FILE, ELEMENT_MESSAGE, ELEMENT_ENUM, ELEM
 /** The kind of element in each field of a descriptor. */
 static const enum element_kind children[ELEMENT_LEAF + 1][9] = {
     [ELEMENT_FILE] = {[4] = ELEMENT_MESSAGE, [5] = ELEMENT_ENUM, [6] = ELEMENT_SERVICE},
-    [ELEMENT_MESSAGE] =
-        {[2] = ELEMENT_LEAF /* field */, [3] = ELEMENT_MESSAGE, [4] = ELEMENT_ENUM, [8] = ELEMENT_LEAF /* oneof */},
+    [ELEMENT_MESSAGE] = {[2] = ELEMENT_LEAF /* field */,
+                         [3] = ELEMENT_MESSAGE,
+                         [4] = ELEMENT_ENUM,
+                         [8] = ELEMENT_LEAF /* oneof */},
     [ELEMENT_ENUM] = {[2] = ELEMENT_LEAF /* value */},
     [ELEMENT_SERVICE] = {[2] = ELEMENT_LEAF /* method */},
 };
