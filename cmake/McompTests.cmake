@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-# scripts/install-deps puts the tests' libraries into one of these.
-find_program(MCOMP_PYTHON python3 PATHS ${PROJECT_SOURCE_DIR}/build/python/bin /usr/bin NO_DEFAULT_PATH)
-find_program(MCOMP_PYTHON python3)
+# scripts/install-deps puts the tests' libraries there.
+find_program(MCOMP_PYTHON python3 HINTS ${PROJECT_SOURCE_DIR}/build/python/bin)
 if(NOT MCOMP_PYTHON)
-  message(FATAL_ERROR
-    "the tests need Python, which was not found. On Debian: apt-get install python3 (or -DMCOMP_TESTS=OFF)")
+  message(FATAL_ERROR "the tests need Python, which was not found. Run scripts/install-deps test, or pass -DMCOMP_TESTS=OFF")
 endif()
 
 # mcomp_add_test(NAME PROGRAM ARGUMENT...): like add_test(), but runs the program or target through test/launch.py.

@@ -7,7 +7,7 @@
 ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS build
-COPY scripts/common.sh scripts/install-deps /mcomp/scripts/
+COPY scripts/common.sh scripts/install-deps scripts/install-conda-deps /mcomp/scripts/
 RUN /mcomp/scripts/install-deps build package
 COPY . /mcomp
 # mcomp.new only checks upgrades of the package, and would enlarge the image.

@@ -87,27 +87,45 @@ count_build_jobs() { smallest $(($(usable_cores) + 1)) $(($(usable_memory) / 256
 # They all share one disk, hence the upper limit.
 count_test_jobs() { smallest $((4 * $(usable_cores))) $(($(free_shared_memory) / 256)) $(($(usable_memory) / 512)) 32; }
 
-# ---- the tests' Python ----
+# ---- tools ----
 
+gcc_version=16
+cmake_version=4.4
+conda_prefix=$PWD/build/conda
+tools_prefix=$PWD/build/tools
 python_prefix=$PWD/build/python
 
-# Succeeds if python3 has the version in .python-version, or a later one.
+# Succeeds if cc is a compiler that CMakeLists.txt accepts.
+has_current_compiler() { printf '#if __GNUC__ < %s && __clang_major__ < 22\n#error\n#endif\n' "$gcc_version" | cc -E - >/dev/null 2>&1; }
+
+has_current_cmake() {
+    [[ $(cmake --version 2>/dev/null) =~ ([0-9]+)\.([0-9]+) ]] &&
+        ((BASH_REMATCH[1] * 1000 + BASH_REMATCH[2] >= ${cmake_version%.*} * 1000 + ${cmake_version#*.}))
+}
+
+# has_current_python [PROGRAM]: succeeds if python3, or PROGRAM, has the version in .python-version, or a later one.
 has_current_python() {
     local version
     version=$(<.python-version)
-    python3 -c "import sys; sys.exit(sys.version_info < (${version/./,}))" 2>/dev/null
+    "${1:-python3}" -c "import sys; sys.exit(sys.version_info < (${version/./,}))" 2>/dev/null
+}
+
+# Succeeds if python3 can create virtual environments. Debian's needs a further package for that.
+has_venv() { python3 -c 'import ensurepip' 2>/dev/null; }
+
+# Prints the path of micromamba, mamba or conda, or nothing. In an interactive shell, these are often functions, and only the variables name the programs.
+find_conda() { type -P micromamba "${MAMBA_EXE:-}" mamba conda "${CONDA_EXE:-}" | head -n 1; }
+
+has_conda_libraries() { [ -e "$conda_prefix/installed" ]; }
+
+# Selects the tools and libraries that scripts/install-deps took from conda-forge, if any.
+use_conda_tools() {
+    if has_conda_libraries; then
+        export PATH=$conda_prefix/bin:$PATH CC=$conda_prefix/bin/gcc CMAKE_PREFIX_PATH=$conda_prefix
+        export PKG_CONFIG_LIBDIR=$conda_prefix/lib/pkgconfig:$conda_prefix/share/pkgconfig
+    fi
+    export PATH=$tools_prefix/bin:$PATH
 }
 
 # Selects the Python with the libraries that scripts/install-deps took from PyPI. Fails if it took none.
 use_test_python() { [ -e "$python_prefix/installed" ] && export PATH=$python_prefix/bin:$PATH; }
-
-# ---- tools from conda-forge ----
-
-conda_prefix=$PWD/build/conda
-
-# Selects the tools and libraries that scripts/install-deps took from conda-forge. Fails if it took none.
-use_conda_tools() {
-    [ -e "$conda_prefix/installed" ] || return
-    export PATH=$conda_prefix/bin:$PATH CC=$conda_prefix/bin/gcc CMAKE_PREFIX_PATH=$conda_prefix
-    export PKG_CONFIG_LIBDIR=$conda_prefix/lib/pkgconfig:$conda_prefix/share/pkgconfig
-}

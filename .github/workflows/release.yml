@@ -32,10 +32,11 @@ jobs:
           docker cp . mcomp-release:/checkout
           docker exec mcomp-release sh -ec 'chown -R root: .; apt-get -q update; apt-get -q install -y ca-certificates'
 
+      # GCC and CMake come from scripts/install-deps.
       - name: Install the toolchains
         run: >-
           docker exec mcomp-release micromamba create --quiet --yes --prefix /opt/tools --override-channels --channel conda-forge
-          "python=$(cat .python-version)" cmake=4.4 go=1.27 nodejs=26 openjdk=25 maven=3.10 rust=1.100
+          "python=$(cat .python-version)" go=1.27 nodejs=26 openjdk=25 maven=3.10 rust=1.100
 
       - name: Build
         run: |

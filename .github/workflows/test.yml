@@ -51,10 +51,11 @@ jobs:
           docker cp . mcomp-test:/mcomp
           docker exec mcomp-test sh -ec 'chown -R root: .; apt-get -q update; apt-get -q install -y ca-certificates git procps'
 
+      # GCC and CMake come from scripts/install-deps.
       - name: Install the toolchains
         run: >-
           docker exec mcomp-test micromamba create --quiet --yes --prefix /opt/tools --override-channels --channel conda-forge
-          "python=$(cat .python-version)" cmake=4.4 go=1.27 nodejs=26 openjdk=25 maven=3.10 rust=1.100
+          "python=$(cat .python-version)" go=1.27 nodejs=26 openjdk=25 maven=3.10 rust=1.100
 
       - name: Run CI
         if: ${{ !env.STEPS }}

@@ -15,7 +15,12 @@ from lib import case
 from lib.grid import program
 
 TOP = pathlib.Path(__file__).resolve().parents[3]
-MOCK_CONDA = 'echo "$*" >>calls; mkdir -p build/conda/conda-meta'
+# Records its arguments, and creates the compiler or CMake in the prefix, which is the fifth.
+MOCK_CONDA = """echo "$*" >>calls; mkdir -p "$5/bin"; cd "$5/bin"
+case "$5" in
+    */cmake) echo 'echo cmake version 4.4.0' >cmake; chmod +x cmake ;;
+    */gcc) echo "echo $5/libgcc.a" >"$(uname -m)-conda-linux-gnu-gcc"; chmod +x ./* ;;
+esac"""
 
 
 class Installation(unittest.TestCase):
@@ -26,9 +31,11 @@ class Installation(unittest.TestCase):
         self.addCleanup(shutil.rmtree, self.directory)
         shutil.copytree(TOP / "scripts", self.directory / "scripts", ignore=shutil.ignore_patterns("__pycache__"))
         shutil.copy(TOP / ".python-version", self.directory)
+        (self.directory / "test").mkdir()
+        shutil.copy(TOP / "test/requirements-quick.txt", self.directory / "test")
         self.bin = self.directory / "bin"
         self.bin.mkdir()
-        for name in "dirname", "grep", "head", "mkdir", "rm", "sed", "tail", "uname":
+        for name in "chmod", "dirname", "grep", "head", "mkdir", "mv", "rm", "sed", "tail", "uname":
             (self.bin / name).symlink_to(str(shutil.which(name)))
 
     def mock(self, name: str, script: str) -> None:
@@ -41,24 +48,40 @@ class Installation(unittest.TestCase):
         self.assertEqual(done.returncode, status, done.stderr)
         return done.stdout + done.stderr
 
-    def test_without_installer_the_packages_are_listed(self) -> None:
-        self.assertRegex(self.install(status=1), "(?s)no micromamba.*libev-dev.*MCOMP_SKIP_DEPS=1")
+    def list_environments(self) -> list[str]:
+        """Returns the directories that the mock of conda has been asked to create."""
+        calls = (self.directory / "calls").read_text().splitlines()
+        return [call.split()[4].partition("/build/")[2] for call in calls]
 
-    def test_conda_installs_each_group_once(self) -> None:
+    def test_without_installer_the_packages_are_listed(self) -> None:
+        self.assertRegex(self.install(status=1), "(?s)no micromamba.*GCC 16.*libev-dev.*MCOMP_SKIP_DEPS=1")
+
+    def test_without_apt_conda_installs_everything_once(self) -> None:
         self.mock("conda", MOCK_CONDA)
-        for group in "build", "quick", "build", "quick":
-            self.install(group)
-        first, second = (self.directory / "calls").read_text().splitlines()
-        self.assertRegex(first, "^create .*--override-channels --channel conda-forge gcc")
-        self.assertNotIn("cmocka", first)
-        self.assertRegex(second, "^install .*cmocka")
+        self.install()
+        self.assertEqual(self.install(), "")
+        self.assertEqual(self.list_environments(), ["conda", "tools/cmake"])
         self.assertIn("'cluster' is not available", self.install("cluster", status=1))
+
+    def test_with_apt_conda_installs_only_tools_that_are_too_old(self) -> None:
+        self.mock("conda", MOCK_CONDA)
+        self.mock("dpkg-query", "echo install ok installed")
+        for name in "apt-get", "dpkg", "cc":
+            self.mock(name, "exit 0")
+        self.mock("cmake", "echo cmake version 4.10.0")
+        self.assertEqual(self.install(), "")
+        self.mock("cmake", "echo cmake version 3.25.1")
+        self.install()
+        self.mock("cc", "exit 1")
+        self.install()
+        self.assertEqual(self.install(), "")
+        self.assertEqual(self.list_environments(), ["tools/cmake", "tools/gcc"])
 
     def test_user_whom_sudo_refuses(self) -> None:
         self.mock("id", "echo 1000")
         for name in "apt-get", "dpkg", "dpkg-query", "sudo":
             self.mock(name, "exit 1")
-        self.assertIn("apt-get install gcc", self.install(status=1))
+        self.assertIn("apt-get install binutils", self.install(status=1))
         self.mock("micromamba", "echo no network; exit 1")
         self.assertIn("no network", self.install(status=1))
         self.mock("micromamba", MOCK_CONDA)
