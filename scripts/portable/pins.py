@@ -7,9 +7,9 @@ MACHINE = "x86_64"
 GLIBC = "2.28"  # of RHEL 8 and Debian 10
 
 # Packages of conda-forge. The tools have their own environment, so that the compiler cannot see their libraries.
-TOOLS = "cmake=4 ninja make autoconf automake libtool pkg-config patch patchelf kubernetes-helm=3".split()
+TOOLS = "cmake=4.4 ninja make autoconf automake libtool pkg-config patch patchelf kubernetes-helm=3".split()
 # zlib has the headers of libzlib. Of openssl, only the files for pkg-config are used.
-COMPILER = ["gcc_impl_linux-64=14.4.0", f"sysroot_linux-64={GLIBC}", "zlib", "openssl=3.5"]
+COMPILER = ["gcc_impl_linux-64=16.2.0", f"sysroot_linux-64={GLIBC}", "zlib", "openssl=3.5"]
 LIBRARIES = [
     "libev=4.33=h280c20c_3",
     "libnghttp2=1.68.1=h74cf4be_1",

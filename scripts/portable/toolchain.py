@@ -16,6 +16,8 @@ TOP = Path(__file__).resolve().parents[2]
 TARGET = f"{pins.MACHINE}-conda-linux-gnu"
 # The optimization and hardening of the Debian packages.
 CFLAGS = "-O2 -fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2 -ffunction-sections -fdata-sections"
+# Not all libraries are ready for GCC's current defaults: GMP's configure script fails as C23. mcomp sets its own standard.
+CFLAGS += " -std=gnu17 -fzero-init-padding-bits=unions"
 LDFLAGS = "-Wl,-z,relro,-z,now,--gc-sections"
 
 
