@@ -28,7 +28,7 @@ class Screen:
 
     def __init__(self, *arguments, config=None, columns=80, lines=24, env=None):
         if not pyte:
-            raise unittest.SkipTest("the Python library pyte is missing (Debian: python3-pyte)")
+            raise unittest.SkipTest("the Python library pyte is missing (scripts/install-deps test)")
         try:
             self.master, slave = pty.openpty()
         except OSError as error:

@@ -18,7 +18,7 @@ from lib.waiting import PATIENCE_S
 try:
     import grpc
 except ImportError:
-    print("skipped: needs the Python library of gRPC (apt-get install python3-grpcio)")
+    print("skipped: needs the Python library of gRPC (scripts/install-deps quick)")
     sys.exit(77)
 
 PROTO = pathlib.Path(__file__).resolve().parents[2] / "proto/mcomp/api/v1/api.proto"

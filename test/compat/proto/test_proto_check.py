@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """scripts/proto-check, on copies of mcomp.proto and api.proto with one change each."""
 import os

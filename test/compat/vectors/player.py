@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Play the nodes of one case of exchanges.json or transactions.json for the client under test. README.md tells how.
 

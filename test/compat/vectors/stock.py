@@ -15,7 +15,7 @@ def load():
     try:
         import google.protobuf  # noqa: F401
     except ImportError:
-        print("needs the Python library of protobuf (Debian: python3-protobuf)", file=sys.stderr)
+        print("needs the Python library of protobuf (pip install protobuf)", file=sys.stderr)
         sys.exit(SKIPPED)
     with tempfile.TemporaryDirectory(prefix="mcomp-vectors-") as folder:
         try:

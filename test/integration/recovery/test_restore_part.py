@@ -183,7 +183,7 @@ class DroppedRegion(unittest.TestCase):
             grid.mcomp("snapshot", "restore", "--yes", "newest", "people")
             self.assertIn(b"('age', '<i4')", grid.mcomp("read", "people.dtype", "--raw").stdout)
 
-    @unittest.skipUnless(HAS_CLIENT, "needs python3-protobuf")
+    @unittest.skipUnless(HAS_CLIENT, "needs the Python library of protobuf")
     def test_the_restore_needs_the_space_of_an_unwritten_successor(self) -> None:
         with Grid(nodes=1, segment_size="8MiB", snapd=True, migration="full") as grid:
             grid.mcomp("region", "create", "ballast", "3MiB")

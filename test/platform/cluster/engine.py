@@ -20,6 +20,7 @@ from lib.waiting import PATIENCE_S, wait_until  # noqa: E402
 BASE = "debian:bookworm-slim"
 BASE_ARCHIVE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "mcomp-test", "bookworm.tar")  # if BASE cannot be pulled
 BASE_ARCHIVE_MAX_AGE_S = 7 * 86400
+LOCAL_CAS = "/usr/local/share/ca-certificates"  # the image's build downloads its compiler, perhaps through a proxy for TLS
 OF = "MCOMP_CLUSTER_OF"  # in the environment: "release" for an image with the programs of that build, instead of compiling in the image
 INSIDE = "MCOMP_TEST_ENGINE"  # in the environment of a program that is in these name spaces: the folder of its engine
 POOL, NAME_SERVER = "10.231.0.0/16", "10.231.255.254"
@@ -172,6 +173,8 @@ class Engine:
                 with open(os.path.join(folder, name), "w", encoding="utf-8") as file:
                     file.write(text)
                 os.chmod(file.name, 0o755 if "sbin" in name else 0o644)
+            if os.path.isdir(LOCAL_CAS):
+                shutil.copytree(LOCAL_CAS, folder + LOCAL_CAS)
             left_out = ("./var/cache/apt/archives/*.deb", "./var/lib/apt/lists/*", "./proc/*", "./sys/*", "./dev/*", "./usr/share/doc/*", "./usr/share/info/*",
                         "./usr/share/locale/*", "./usr/share/man/*")
             os.makedirs(os.path.dirname(BASE_ARCHIVE), exist_ok=True)

@@ -11,6 +11,7 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import unittest
 from typing import Any
@@ -23,7 +24,8 @@ from lib.snapshots import late
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 CLIENT = os.path.join(TOP, "clients", "python")
-PYTHON = "/usr/bin/python3"
+PYTHON = os.path.realpath(sys.executable)
+LIBRARIES = sysconfig.get_path("purelib")
 
 
 class Project:
@@ -155,11 +157,11 @@ class Project:
     def python_command(self, program: str, in_container: bool) -> list[str]:
         """Returns the command that runs a client program, on the host or in a container that borrows the host's Python."""
         address, app = "mcomp:7100" if in_container else self.address(7100), self.directory / "users" / "app"
-        variables = [f"MCOMP_URL=mcomp://{address}?timeout={PATIENCE}", f"PYTHONPATH={CLIENT}"]
-        mounts = ["/usr", "/etc/alternatives", CLIENT]
+        variables = [f"MCOMP_URL=mcomp://{address}?timeout={PATIENCE}", f"PYTHONPATH={CLIENT}:{LIBRARIES}"]
+        mounts = {"/usr", os.path.realpath(sys.base_prefix), LIBRARIES, CLIENT}
         if app.exists():
             variables += [f"MCOMP_CA={app}/ca.crt", f"MCOMP_CERT={app}/user.crt", f"MCOMP_KEY={app}/user.key"]
-            mounts.append(str(app))
+            mounts.add(str(app))
         container = ["docker", "run", "--rm", "--interactive", "--network", self.network]
         container += [*(f"--volume={path}:{path}:ro" for path in mounts), containers.ENGINE.base]
         return [*(container if in_container else []), "env", *variables, PYTHON, "-B", "-c", program]

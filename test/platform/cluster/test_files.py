@@ -55,12 +55,12 @@ class Kubernetes(unittest.TestCase):
     def setUpClass(cls):
         folder = cls.enterClassContext(tempfile.TemporaryDirectory(prefix="mcomp-k8s-"))
         program = os.path.join(folder, "bin", "kubernetes-validate")
-        made = run("/usr/bin/python3" if os.access("/usr/bin/python3", os.X_OK) else sys.executable, "-m", "venv", folder, check=False)
+        made = run(sys.executable, "-m", "venv", folder, check=False)
         if made.returncode == 0:
             made = run(*containers.ENGINE.online, os.path.join(folder, "bin", "pip"), "install", "--quiet", "--disable-pip-version-check",
                        "kubernetes-validate", check=False)
         if made.returncode != 0:
-            why = f"kubernetes-validate cannot be installed (python3-venv, pip): {made.stdout[-500:]}"
+            why = f"kubernetes-validate cannot be installed: {made.stdout[-500:]}"
             if os.environ.get("MCOMP_CLUSTER") == "required":
                 raise AssertionError(why)
             raise unittest.SkipTest(why)

@@ -22,9 +22,9 @@ CLIENT_IMAGE = "mcomp-test:clients"
 PAUSE_IMAGE = "mcomp-test:pause"
 
 CLIENT_STEPS = """
-RUN apt-get -q update && apt-get -q install -y --no-install-recommends python3 python3-protobuf libatomic1
+RUN apt-get -q update && apt-get -q install -y --no-install-recommends libatomic1
 COPY . /clients
-RUN ln -s /clients/nodejs /usr/local/bin/node
+RUN ln -s /clients/nodejs /usr/local/bin/node && ln -s /clients/conda/bin/python3 /usr/local/bin/python3
 ENV PYTHONPATH=/clients/python MCOMP_CLIENT=/clients/node/dist/src/index.js
 USER 1000
 """
@@ -38,11 +38,20 @@ class OnlineEngine(engine.OwnEngine):
         return engine.Engine.__enter__(self)
 
 
+def install_python() -> Path:
+    """Returns a directory with Python and its protobuf library, which can be moved. Debian's Python is too old."""
+    prefix, version = TOP / "build/kubernetes-python", (TOP / ".python-version").read_text().strip()
+    options = ["--quiet", "--yes", f"--prefix={prefix}", "--override-channels", "--channel=conda-forge"]
+    engine.run("micromamba", "create", *options, f"python={version}", "protobuf")
+    return prefix
+
+
 def collect_clients() -> dict[str, Path]:
     """Builds the clients. Returns the files and directories for CLIENT_IMAGE, by their names in /clients."""
     programs = languages.programs("counter")
     return {
         "lib": TOP / "test/lib",
+        "conda": install_python(),
         "python": TOP / "clients/python",
         "python-released": Path(releases.sources(RELEASE), "clients/python"),
         "nodejs": Path(shutil.which("node") or "node"),  # Debian's is too old
