@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/time_units.h"
+#include "base/test_defects.h"
 #include "net/tls/context.h"
 #include "snapd/exchange.h"
 #include "snapd/files/files.h"
@@ -102,7 +103,7 @@ static enum mcomp_status find_label(const struct label_sync *sync, const struct 
 {
     *label = label_table_find(&sync->table, task->label);
     /* A node with a new disk knows no labels, so only all nodes together can tell that one does not exist. */
-    if (*label ? !sync->is_any_covered : !sync->is_complete)
+    if (*label || DEFECT(LABEL_MISSING_ON_ONE_NODE) ? !sync->is_any_covered : !sync->is_complete)
         return fail_incomplete(sync, "cannot look up the label", err);
     if (!*label)
         return err_set(err, MCOMP_NOT_FOUND, "there is no label %s: 'mcomp snapshot list' shows them", task->label);
@@ -256,7 +257,7 @@ static enum mcomp_status advance_copies(struct labeler *labeler, const char *fil
         job->copies += outcome == MCOMP__SNAPSHOT__V1__COPY_RESULT__OUTCOME__OUTCOME_KEPT;
         job->poll_ns = 0;
     }
-    if (job->copies < target && job->copy_error.code != MCOMP_OK)
+    if (job->copies < target && job->copy_error.code != MCOMP_OK && !DEFECT(LABEL_MOVES_WITHOUT_COPY))
         return (*err = job->copy_error).code;
     *is_done = true;
     return MCOMP_OK;

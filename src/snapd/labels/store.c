@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/test_defects.h"
 
 struct label_store {
     struct snapd *snapd; /* borrowed */
@@ -189,6 +190,8 @@ void label_store_protect(struct label_store *store, struct retention *retention,
     retention->hold_round = own_round && (!other_round || own_round < other_round) ? own_round : other_round;
     retention->unknown_round = read_locked(store, table, &ignored) == MCOMP_OK ? store->unknown_round : UINT32_MAX;
     retention->labels = table;
+    if (DEFECT(RETENTION_TRUSTS_DAMAGED_LABELS))
+        retention->unknown_round = 0;
     store->is_retention_due |= retention->unknown_round != 0;
     pthread_mutex_unlock(&store->lock);
 }

@@ -47,8 +47,7 @@ static bool load_update(const struct stored_update *stored, struct numeric_updat
 
 bool in_place_is_possible(const struct numeric_update *update, uint64_t length, uint64_t record_bytes)
 {
-    /* ThreadSanitizer would report the kernels' plain stores. */
-    return !COPY_ATOMICALLY && length >= RANGE_BYTES_MIN && length <= UINT32_MAX &&
+    return length >= RANGE_BYTES_MIN && length <= UINT32_MAX &&
            OPERANDS_AT + update->operand_bytes + count_mask_bytes(update) <= record_bytes - sizeof(struct redo_lane);
 }
 
@@ -79,6 +78,26 @@ void in_place_begin_locked(struct redo_record *redo, struct redo_range range, co
     atomic_store_explicit(&redo->valid, REDO_VALID_UPDATE, memory_order_release);
 }
 
+#if COPY_ATOMICALLY /* ThreadSanitizer's runtime defines these, but has no header for them. */
+void AnnotateIgnoreWritesBegin(const char *file, int line);
+void AnnotateIgnoreWritesEnd(const char *file, int line);
+#endif
+
+/** The kernels use plain stores, which race with optimistic readers by design. So ThreadSanitizer ignores them, and
+ *  checks only the code around them. */
+static uint32_t run_kernel(const struct numeric_update *update, uint8_t *bytes, uint64_t length,
+                           struct update_progress *progress)
+{
+#if COPY_ATOMICALLY
+    AnnotateIgnoreWritesBegin(__FILE__, __LINE__);
+#endif
+    uint32_t exceptions = kernels_update_in_place(update, bytes, length, progress);
+#if COPY_ATOMICALLY
+    AnnotateIgnoreWritesEnd(__FILE__, __LINE__);
+#endif
+    return exceptions;
+}
+
 void in_place_finish_locked(struct preserve *preserve, struct redo_record *redo, uint8_t answer[UPDATE_ANSWER_BYTES],
                             struct layout_lane *lane, uint64_t word)
 {
@@ -91,7 +110,7 @@ void in_place_finish_locked(struct preserve *preserve, struct redo_record *redo,
     preserve_before_record(preserve, redo, true, range.offset, range.length);
     copy_fence_before_stores();
     copy_compiler_barrier();
-    le64_put(answer, kernels_update_in_place(&update, preserve->bytes + range.offset, range.length, &stored->progress));
+    le64_put(answer, run_kernel(&update, preserve->bytes + range.offset, range.length, &stored->progress));
     atomic_store_explicit(&lane->word, word, memory_order_release);
     atomic_store_explicit(&redo->valid, REDO_INVALID, memory_order_release);
 }

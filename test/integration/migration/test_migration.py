@@ -20,6 +20,7 @@ SIZE = 16 * MIB
 COMMITTED, PREPARED, ABORTED, BUSY, FULL = 1, 2, 3, 1, 4
 SEAL_AT, ENTRY_COPY_AT = 56, 1024
 ENTRY_BYTES, STATE_AT, DROPPED = 256, 8, 2  # in the region directory
+INT64, FLOAT32, ASSIGN = 1, 1, 3  # in TableFormat and TableChange
 LOOK_AGAIN = ("NOT_FOUND", "ABORTED")
 VALUE = {"data": bytes(range(250)) * 12}
 UNSPLIT = "dict/" + "d" * 58  # its name is too long for further parts, so it can only migrate
@@ -162,6 +163,9 @@ class Seal(MigrationTestCase):
         parts = {kind: {"address": i * MIB, "length": MIB} for i, kind in enumerate(("dict", "jobs", "log"))}
         for kind, part in parts.items():
             part["id"] = self.call(0, "open_part", part=part, **{kind: {}})["open_part"]["id"]
+        table = parts["table"] = {"address": 3 * MIB, "length": MIB}
+        options = {"format": {"width": 1, "id_type": INT64, "weight_type": FLOAT32}}
+        table["id"] = self.call(0, "open_part", part=table, table=options)["open_part"]["id"]
         steps = [
             ("dict", "dict_put", {"key": b"a", "value": LONG_VALUE}),
             ("dict", "dict_put", {"key": b"b", "value": VALUE}),
@@ -179,13 +183,15 @@ class Seal(MigrationTestCase):
         # No thread owns these seals, so the first writer removes them. A transaction that has read them delays that.
         for part in parts.values():
             self.call(0, "write", address=part["address"] + SEAL_AT, data=b"foreign!")
-        before = self.read(0, 3 * MIB)
+        before = self.read(0, 4 * MIB)
         decide = self.prepare_in_doubt(
             "prepare", {"reads": [txn.read(part["address"] + SEAL_AT) for part in parts.values()]}
         )
         writers, session = self.connect(0), txn.Session(self.connect(0))
         for kind, step, fields in steps:
             writers.send("execute_steps", items={"steps": [{"part": parts[kind], step: fields}]})
+        ids = {"parts": [table], "counts": [1], "ids": bytes(8)}
+        writers.send("table_step", change={"ids": ids, "operation": ASSIGN, "values": struct.pack("<f", 1)})
         add = {"part": parts["dict"], "dict_add": {"key": b"f", "integer": 1}}
         writers.send("execute_steps", items={"steps": [add, add]})
         prepared = session.connection.call(
@@ -193,15 +199,18 @@ class Seal(MigrationTestCase):
         )
         self.assertEqual(txn.said(prepared), "ABORTED BUSY")
         session.connection.send("execute_steps", id=session.id(2), items={"steps": [add]})  # the fast path
-        wait_until(lambda: self.status()["jobs_waiting"] == len(steps) + 2, what="all writers to wait")
+        wait_until(
+            lambda: self.status()["jobs_waiting"] == len(steps) + 3 or self.read(0, 4 * MIB) != before,
+            what="all writers to wait",
+        )
         idle(0.1)
-        self.assertTrue(self.read(0, 3 * MIB) == before, "a step has passed the seal")
+        self.assertTrue(self.read(0, 4 * MIB) == before, "a step has passed the seal")
         self.assertEqual(
             self.call(0, "dict_get", part=parts["dict"], key=b"z")["dict_get"]["entry"]["value"], LONG_VALUE
         )
         decide()
         self.assertEqual(
-            {txn.said(writers.receive()) for _ in range(len(steps) + 1)} | {txn.said(session.connection.receive())},
+            {txn.said(writers.receive()) for _ in range(len(steps) + 2)} | {txn.said(session.connection.receive())},
             {"COMMITTED"},
         )
 

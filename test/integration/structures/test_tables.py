@@ -116,6 +116,23 @@ class Model(TableCase):
             table[5][0] = 1
         assert_array_equal(table[[5, 7]], [[800, 1000], [200, 400]])
 
+    def test_concurrent_readers_see_whole_rows_of_a_growing_table(self) -> None:
+        table, ids = self.create("growing", 64, optimizer=mcomp.SGD(1), scale=0), np.arange(12000)
+
+        def train(seed: int) -> None:
+            for batch in np.split(np.random.default_rng(seed).permutation(ids), 24):
+                table.step(batch, np.full((len(batch), 64), -1))
+
+        with ThreadPoolExecutor(2) as pool:
+            trainers = [pool.submit(train, SEED + number) for number in range(2)]
+            while not all(trainer.done() for trainer in trainers):
+                rows = table[self.random.choice(ids, 500)]
+                assert_array_equal(rows.min(axis=1), rows.max(axis=1))
+                self.assertLessEqual(set(table.top_k(np.ones(64), 10)[1].tolist()), {64, 128})
+            for trainer in trainers:
+                trainer.result()
+        self.assert_same_rows(table, (ids, np.full((len(ids), 64), 2)))
+
     def test_random_calls_match_numpy(self) -> None:
         pools = {
             "int64": np.array([*find_colliding_ids(), -(2**63), 2**63 - 1, *range(-700, 700)]),

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "base/test_defects.h"
 #include "core/structures/table_block.h"
 #include "core/tables/optimizer.h"
 #include "server/structures/multi_step.h"
@@ -304,7 +305,9 @@ static bool store_row(struct table_step *step, const uint8_t *bytes, uint32_t in
     const table_float *values =
         (const table_float *)step->message->values.data + (size_t)row->first * row_change_floats(&step->change);
     uint8_t *to = step->segments == 1 ? store_entry(step, bytes, index) : (uint8_t *)step->new_row;
-    if (!row_change_apply(&step->change, load_old_row(step, index), values, row->count, step->sum, to))
+    uint32_t count = DEFECT(TABLE_DROPS_REPEATED_IDS) ? 1 : row->count;
+    if (!row_change_apply(&step->change, load_old_row(step, index), values, count, step->sum, to) &&
+        !DEFECT(TABLE_STORES_OVERFLOW))
         return report_overflow(step, row->id);
     for (uint32_t i = 0; step->segments > 1 && i < step->segments; i++)
         memcpy(store_entry(step, bytes, index * step->segments + i), to + i * TABLE_SEGMENT_BYTES,
@@ -357,7 +360,7 @@ static enum step_result run_change(struct segment_step *transaction, const uint8
     for (struct table_part *part = step->part; part <= step->part + step->row[step->row_count - 1].part; part++) {
         if (!table_part_refresh_locked(part, bytes, step->err))
             return STEP_NOTHING;
-        if (structure_is_sealed(&part->structure, bytes))
+        if (structure_is_sealed(&part->structure, bytes) && !DEFECT(TABLE_PASSES_SEAL))
             return STEP_SEALED;
     }
     if (!find_entries(step, bytes))
