@@ -66,16 +66,6 @@ function(mcomp_needs_shared_memory)
   endif()
 endfunction()
 
-# mcomp_test_costs(TEST:SECONDS...): approximate durations of this directory's tests. The longest start first, so that none runs alone at the end.
-function(mcomp_test_costs)
-  foreach(cost ${ARGN})
-    string(REGEX MATCH "(.*):(.*)" cost ${cost})
-    if(TEST ${CMAKE_MATCH_1})
-      set_tests_properties(${CMAKE_MATCH_1} PROPERTIES COST ${CMAKE_MATCH_2})
-    endif()
-  endforeach()
-endfunction()
-
 # mcomp_expect_all_tests(PREFIX): each test_NAME.py below this directory must be run, as PREFIX-NAME, or one that was forgotten would fail unseen.
 function(mcomp_expect_all_tests prefix)
   file(GLOB_RECURSE files CONFIGURE_DEPENDS test_*.py)

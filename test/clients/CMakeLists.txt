@@ -15,7 +15,7 @@ function(mcomp_client_test name language)
   elseif(name MATCHES "takeover|^go$")
     set(takeover 1)
   endif()
-  set_tests_properties(clients-${name} PROPERTIES TIMEOUT 1800 LABELS clients COST 300 SKIP_RETURN_CODE 77
+  set_tests_properties(clients-${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770")
   if(language STREQUAL go) # the first one fills the compiler's cache for the second
     set_tests_properties(clients-${name} PROPERTIES RESOURCE_LOCK clients-go)
@@ -26,6 +26,7 @@ function(mcomp_client_test name language)
 endfunction()
 
 mcomp_client_test(node-build node ${CMAKE_SOURCE_DIR}/clients/node/test/run --build)
+set_tests_properties(clients-node-build PROPERTIES COST 5000) # early, since many tests wait for it
 
 add_executable(scenario_runner runner/c/main.c)
 target_link_libraries(scenario_runner PRIVATE mcomp_shared mcomp_flags PkgConfig::JANSSON)
@@ -111,4 +112,3 @@ foreach(language Python Go Java Rust Grpcurl)
 endforeach()
 # These are slow to compile. In CI, Python and Go use the same API, and integration-grpc_standard covers reflection.
 set_property(TEST clients-grpc-java clients-grpc-rust clients-grpc-grpcurl APPEND PROPERTY LABELS long)
-mcomp_test_costs(clients-node:500 clients-grpc-rust:400 clients-grpc-java:200 clients-grpc-go:100)

@@ -23,9 +23,10 @@ PACKAGE = TOP / "clients" / "python"
 def restart_with_pytorch():
     cache = os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache"
     python = pathlib.Path(cache, f"mcomp-pytorch-{VERSION}", "bin", "python")
-    subprocess.run([sys.executable, "-m", "venv", python.parents[1]], check=True)
+    uv = sys.executable, "-m", "uv", "--quiet", "--no-cache"  # needs a third of pip's CPU time
+    subprocess.run([*uv, "venv", "--allow-existing", "--python", sys.executable, python.parents[1]], check=True)
     packages = f"torch=={VERSION}", "numpy", "protobuf", "crc32c"
-    subprocess.run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages], check=True)
+    subprocess.run([*uv, "pip", "install", "--python", python, *packages], check=True)
     os.execv(python, [python, *sys.argv])
 
 

@@ -77,7 +77,7 @@ function(mcomp_integration_test name seconds)
   file(GLOB_RECURSE script test_${name}.py)
   mcomp_add_test(integration-${name} ${MCOMP_PYTHON} ${script})
   mcomp_label_by_directory(integration-${name} ${script})
-  set_tests_properties(integration-${name} PROPERTIES TIMEOUT ${seconds} COST 10 SKIP_RETURN_CODE 77
+  set_tests_properties(integration-${name} PROPERTIES TIMEOUT ${seconds} SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=${own_seconds};${python_environment}")
   if(address IN_LIST ARGN)
     mcomp_label_in_asan(integration-${name} ${script})
@@ -243,7 +243,7 @@ function(mcomp_some_integration_tests name file tls)
   file(GLOB_RECURSE script test_${file}.py)
   mcomp_add_test(integration-${name} ${MCOMP_PYTHON} ${script} ${ARGN})
   mcomp_label_by_directory(integration-${name} ${script})
-  set_tests_properties(integration-${name} PROPERTIES TIMEOUT 1800 COST 10
+  set_tests_properties(integration-${name} PROPERTIES TIMEOUT 1800
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_SANITIZE=${MCOMP_SANITIZE};MCOMP_TEST_TIMEOUT=1770;MCOMP_TEST_TLS=${tls};${python_environment}")
 endfunction()
 
@@ -322,7 +322,7 @@ endif()
 
 if(NOT MCOMP_SANITIZE)
   mcomp_some_integration_tests(half_failures half_failures 0 state_disk_hangs blocks_no_restart link_is_cut_outbound small_packets snapshot_port)
-  set_tests_properties(integration-half_failures PROPERTIES SKIP_RETURN_CODE 77 COST 150)
+  set_tests_properties(integration-half_failures PROPERTIES SKIP_RETURN_CODE 77)
   foreach(rows state journal snapshots only slow link dns file)
     mcomp_some_integration_tests(half_failures_${rows} half_failures 0 test_${rows}_)
     set_tests_properties(integration-half_failures_${rows} PROPERTIES SKIP_RETURN_CODE 77)
@@ -341,9 +341,4 @@ foreach(name snapd restart transactions_hostile split split_large migration migr
     mcomp_needs_shared_memory(integration-${name})
   endif()
 endforeach()
-set(costs snapd:200 past_incidents:180 past:160 durable_grid:160 restore_running:140 dict_library:130 split:120 journal:100 fairness:100 restart:80 lost:80
-  transactions:70 stopped:70 power_cut:60 hostile:60 basics:60 restore_part:60 switching:60 local:60 copies:55 tls:50 jobs_library:50 migration_load:50
-  metrics:45 startup:40 join:40 migration:40 web:40 rights:35 regions:35 partition:30 disk:30 failing_disks:120 names_markers:100 one_instant:80 second:80)
-list(TRANSFORM costs PREPEND integration-)
-mcomp_test_costs(${costs})
 mcomp_expect_all_tests(integration)

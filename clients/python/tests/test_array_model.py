@@ -192,7 +192,7 @@ class Model(unittest.TestCase):
 
     @hypothesis.seed(1)
     @hypothesis.settings(
-        max_examples=case.scale(600),
+        max_examples=60 if case.is_short_run() else 600,
         phases=[hypothesis.Phase.generate],  # shrinking takes minutes
         report_multiple_bugs=False,
         database=None,

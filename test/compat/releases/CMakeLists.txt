@@ -7,7 +7,7 @@ set_tests_properties(releases-rolling_upgrade PROPERTIES TIMEOUT 3600 LABELS "co
 # These build the programs of the last release.
 foreach(length short long)
   mcomp_add_test(releases-upgrade_steps-${length} ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_upgrade_steps.py -k test_${length})
-  set_tests_properties(releases-upgrade_steps-${length} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77 COST 100
+  set_tests_properties(releases-upgrade_steps-${length} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
 endforeach()
 set_property(TEST releases-upgrade_steps-long APPEND PROPERTY LABELS long)
@@ -19,8 +19,11 @@ foreach(module ${modules})
   mcomp_add_test(released-sample-${language} ${MCOMP_PYTHON} ${module} -k test_sample)
   mcomp_add_test(released-tests-${language} ${MCOMP_PYTHON} ${module} -k test_all)
   set_tests_properties(released-sample-${language} released-tests-${language} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
-    COST 100 ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+    ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
   set_property(TEST released-tests-${language} APPEND PROPERTY LABELS released-tests long)
+  if(language MATCHES "^(go|javascript)$") # these compile the whole client again
+    set_property(TEST released-sample-${language} APPEND PROPERTY LABELS long)
+  endif()
 endforeach()
 
 mcomp_add_test(releases-stale_handles ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_stale_handles.py)

@@ -6,9 +6,6 @@ mcomp_integration_test(bank 3600)
 if(MCOMP_SANITIZE STREQUAL thread) # killed processes leave no other races than these
   mcomp_some_integration_tests(bank bank 0 transfers_between_nodes stamped_pages)
 endif()
-if(TEST integration-bank)
-  set_tests_properties(integration-bank PROPERTIES COST 180)
-endif()
 
 # Clients that transfer by transactions, and an auditor.
 add_executable(teller teller.c audit.c)
@@ -24,7 +21,6 @@ if(NOT MCOMP_SANITIZE)
 endif()
 # With only a fraction of a core, TLS handshakes between its servers time out faster than they complete.
 mcomp_some_integration_tests(production_bank growing_bank 0 production)
-set_tests_properties(integration-production_bank PROPERTIES RUN_SERIAL ON)
+set_tests_properties(integration-production_bank PROPERTIES RUN_SERIAL ON COST 10000) # first, while no other test has to end
 set_property(TEST integration-production_bank APPEND PROPERTY LABELS in-asan)
-mcomp_test_costs(integration-production_bank:1000 integration-growing_bank:100 integration-tellers:150)
 mcomp_long_under(thread integration bank tellers)

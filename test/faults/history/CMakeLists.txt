@@ -11,4 +11,3 @@ if(NOT MCOMP_SANITIZE) # the order of things is the same there, and it takes lon
   mcomp_integration_test(lease_hazards 1800)
   set_property(TEST integration-lease_hazards APPEND PROPERTY LABELS long)
 endif()
-mcomp_test_costs(integration-history:150 integration-growing_history:40)

@@ -66,6 +66,7 @@ class History(unittest.TestCase):
     def test_one_memory_with_leases_whichever_disk_fails(self):
         history.run(rounds=12, seed=SEED + 2, copies=2, journal=True, read_lease=True)
 
+    @case.only_in_full_runs
     def test_one_memory_whichever_machine_fails(self):
         """With copies = 2."""
         history.build_checker()  # before there is another network

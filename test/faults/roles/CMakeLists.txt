@@ -1,4 +1,3 @@
 # SPDX-License-Identifier: Apache-2.0
 mcomp_integration_test(killed_primaries 3600)
 mcomp_needs_shared_memory(integration-killed_primaries)
-mcomp_test_costs(integration-killed_primaries:40)

@@ -14,7 +14,7 @@ endforeach()
 mcomp_add_test(simulation-rounds sim_rounds)
 mcomp_add_test(simulation-transactions sim_txn)
 mcomp_add_test(simulation-copies sim_copies)
-set_tests_properties(simulation-rounds simulation-transactions simulation-copies PROPERTIES TIMEOUT 1800 LABELS faults/simulation COST 50)
+set_tests_properties(simulation-rounds simulation-transactions simulation-copies PROPERTIES TIMEOUT 1800 LABELS faults/simulation)
 mcomp_long_under(address simulation transactions)
 
 # A simulation that finds nothing proves nothing: each mistake that can be built in must be found, most of them within a few hundred seeds. The seeds are

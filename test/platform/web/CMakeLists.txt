@@ -8,4 +8,3 @@ mcomp_add_test(web-arrays ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_array
 mcomp_add_test(web-claims ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_claims.py)
 set_tests_properties(web-layout web-text web-page web-arrays web-claims PROPERTIES TIMEOUT 1800 LABELS platform/web
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
-mcomp_test_costs(web-page:400 web-arrays:40 web-claims:60)

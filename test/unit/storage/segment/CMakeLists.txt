@@ -9,7 +9,6 @@ target_include_directories(segment_fixture INTERFACE ${CMAKE_CURRENT_SOURCE_DIR}
 
 function(long_tests)
   set_property(TEST ${ARGN} APPEND PROPERTY LABELS long)
-  set_tests_properties(${ARGN} PROPERTIES COST 30)
 endfunction()
 
 mcomp_unit_test(segment_open test_open.c LINK segment_fixture mcomp_segment)
@@ -63,7 +62,6 @@ function(capture_stress_test name)
   target_compile_definitions(test_${name} PRIVATE SEGMENT_TEST_PAUSE=1 ${ARGN})
 endfunction()
 capture_stress_test(segment_capture_stress)
-set_tests_properties(unit-segment_capture_stress PROPERTIES COST 100) # waits for the scheduler thousands of times
 mcomp_unit_test(segment_transaction_stress txn/test_transaction_stress.c LINK segment_fixture mcomp_segment)
 if(NOT MCOMP_SANITIZE)
   capture_stress_test(segment_broken_cas_once SEGMENT_BROKEN_CAS_ONCE=1)
