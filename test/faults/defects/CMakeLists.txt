@@ -134,7 +134,7 @@ endforeach()
 integration_test_finds(SHARED_BUFFER_MAY_SHRINK data/test_shared_buffer.py test_unsuitable_files_are_ignored)
 
 set(tables structures/test_tables.py)
-integration_test_finds(TABLE_DROPS_REPEATED_IDS ${tables} test_augmented_assignment_loses_no_update)
+integration_test_finds(TABLE_DROPS_REPEATED_IDS ${tables} test_random_calls_match_numpy)
 integration_test_finds(TABLE_STORES_OVERFLOW ${tables} test_a_row_never_overflows)
 integration_test_finds(TABLE_PASSES_SEAL ${migration} test_nothing_is_stored_into_a_sealed_part)
 
@@ -142,3 +142,6 @@ set(labels snapshot/test_labels.py)
 integration_test_finds(LABEL_MOVES_WITHOUT_COPY ${labels} test_a_label_stays_on_its_old_file_while_no_copy_can_be_made)
 integration_test_finds(LABEL_MISSING_ON_ONE_NODE ${labels} test_labels_survive_the_loss_of_the_leader_and_its_disk)
 integration_test_finds(RETENTION_TRUSTS_DAMAGED_LABELS ${labels} test_a_damaged_table_stays_and_deletes_nothing)
+
+# These are cheap enough for CI.
+set_tests_properties(finds-TABLE_PASSES_SEAL finds-LABEL_MOVES_WITHOUT_COPY PROPERTIES LABELS faults/defects)
