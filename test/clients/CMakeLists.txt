@@ -12,7 +12,7 @@ function(mcomp_client_test name language)
   set(takeover 0)
   if(name MATCHES install)
     set(install 1)
-  elseif(name MATCHES "takeover|^go$")
+  elseif(name MATCHES "takeover|^go$|^go-race$")
     set(takeover 1)
   endif()
   set_tests_properties(clients-${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
@@ -78,16 +78,12 @@ mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run pa
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
 
 set(go_test go test -count=1 -timeout=1700s)
-mcomp_client_test(go go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=false" .) # compiling takes longer than the tests
-# Tests that only run Go's tools, or have one goroutine, are built without the race detector, for which all their dependencies would be compiled again.
-# Their files have the constraint !race. They use the default compiler flags, and so share Go's build cache with scripts/lint and the other tests.
-mcomp_client_test(go-install go ${go_test} -vet=off -short
-  -run "^Test(FromGit|OldPath|Examples|GeneratedCode|Format|Documentation|FastDecoder.*)$" .)
-# The race detector turns off the raw system calls that programs use on Linux. CI repeats the tests of connections without it, and `long` all tests.
-mcomp_client_test(go-no-race go ${go_test} -vet=off -short
-  -run "^Test(RawSystemCalls.*|Leave.*|.*Cancelled.*|ReadAndWriteAnywhere|WritesWhileServersDie|ServerThatStandsStill|Close|PlannedRestart|UnixSocket)$" .)
-mcomp_client_test(go-no-race-long go ${go_test} -vet=off -short .)
-set_property(TEST clients-go-no-race-long APPEND PROPERTY LABELS long)
+# With the default compiler flags, these share Go's build cache with scripts/lint and the other tests.
+mcomp_client_test(go go ${go_test} -vet=off .)
+mcomp_client_test(go-install go ${go_test} -vet=off -short -run "^Test(FromGit|OldPath|Examples)$" .)
+# The race detector compiles all dependencies again, which takes longer than the tests. It also turns off the raw system calls that programs use on Linux.
+mcomp_client_test(go-race go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=false" .)
+set_property(TEST clients-go-race APPEND PROPERTY LABELS long)
 mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
 
 mcomp_client_test(pytorch-short python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py -k tables_match -k scaled_gradients)
@@ -110,5 +106,5 @@ foreach(language Python Go Java Rust Grpcurl)
   set_tests_properties(${name} PROPERTIES TIMEOUT 1800 LABELS clients SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
 endforeach()
-# These are slow to compile. In CI, Python and Go use the same API, and integration-grpc_standard covers reflection.
-set_property(TEST clients-grpc-java clients-grpc-rust clients-grpc-grpcurl APPEND PROPERTY LABELS long)
+# These are slow to compile. In CI, Python uses the same API, and integration-grpc_standard covers reflection.
+set_property(TEST clients-grpc-go clients-grpc-java clients-grpc-rust clients-grpc-grpcurl APPEND PROPERTY LABELS long)

@@ -25,9 +25,19 @@ only_in_full_runs = unittest.skipIf(is_short_run(), "runs in scripts/test long")
 class _TimedResult(unittest.TextTestResult):
     """Ends the run before ctest kills it, so that servers and shared memory are cleaned up and no failure is lost."""
 
+    _cpu_seconds = 0.0
+
     def startTestRun(self):  # noqa: N802
         signal.signal(signal.SIGALRM, self._time_is_up)
         signal.alarm(int(os.environ.get("MCOMP_TEST_TIMEOUT") or "600"))
+
+    def stopTest(self, test):  # noqa: N802
+        """Appends the CPU time since the previous case, with that of the processes that have ended, to $MCOMP_TEST_TIMES.cases."""
+        super().stopTest(test)
+        before, self._cpu_seconds = self._cpu_seconds, sum(os.times()[:4])
+        if path := os.environ.get("MCOMP_TEST_TIMES"):
+            with open(f"{path}.cases", "a", encoding="utf-8") as file:
+                file.write(f"{self._cpu_seconds - before:.1f} {test.id().replace('__main__', os.path.basename(sys.argv[0]))}\n")
 
     def _time_is_up(self, *_):
         self.printErrors()  # now, because the cleanup may outlast the remaining time
