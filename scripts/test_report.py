@@ -2,8 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """usage: scripts/test_report.py [--no-skips] DIRECTORY STEP...
 
-Prints the summary of a run of scripts/test, and exits with 1 if anything failed. --no-skips counts a test program that
-could not run at all as failed. All failures and the table fit on one page, in case only the end of a log is kept.
+Prints the summary of a run of scripts/test, and exits with 1 if anything failed, or if too many cases were repeated.
+--no-skips counts a test program that could not run at all as failed. All failures and the table fit on one page, in
+case only the end of a log is kept.
 
 DIRECTORY has these files for each step:
 
@@ -11,7 +12,7 @@ DIRECTORY has these files for each step:
   STEP.log          the output
   STEP.PRESET.xml   ctest's JUnit file, if the step ran ctest
   STEP.times        "NAME WALL CPU" for each test, from test/launch.py
-  STEP.repeats      one line for each case that was repeated after a stall, and each late snapshot round, from test/lib/stalls.py
+  STEP.repeats      one line for each repeat after a stall, from test/lib/stalls.py
 """
 
 import pathlib
@@ -21,6 +22,8 @@ from dataclasses import dataclass, field
 from xml.etree import ElementTree
 
 COSTLIEST = 10
+REPEAT_BUDGET = 5  # for a whole run
+CPU_SECONDS_PER_REPEAT = 900  # gives long runs a larger budget
 SKIPPED_CASE = re.compile(r"\bskipped ['\"](.*)['\"]$", re.M)  # as Python's unittest prints it
 SEED = re.compile(r"\bMCOMP_TEST_SEED=\d+")
 
@@ -153,16 +156,17 @@ def main() -> int:
     times = sorted((time for step in steps for time in step.times), reverse=True)[:COSTLIEST]
     print_list("most CPU time", [f"{cpu:4.0f} s CPU {wall:5.0f} s wall  {name}" for cpu, wall, name in times])
     print_list("skipped", [f"{step.name}: {line}" for step in steps for line in step.skipped])
-    print_list(
-        "repeated after a stall or a late snapshot round",
-        [f"{step.name}: {line}" for step in steps for line in step.repeats],
-    )
+    repeats = [f"{step.name}: {line}" for step in steps for line in step.repeats]
+    print_list("repeated after a stall", repeats)
     print_list("FAILED", describe_failures(steps))
     print(f"\n{'step':12}", *(f"{title:>8}" for title in ("passed", "failed", "skipped", "repeats", "wall s", "CPU s")))
     for step in steps:
         row = (step.passed, len(step.failed), len(step.skipped), len(step.repeats), step.seconds, step.cpu_seconds)
         print(f"{step.name:12}", *(f"{number:8}" for number in row))
-    return 1 if any(step.failed for step in steps) else 0
+    budget = max(REPEAT_BUDGET, sum(step.cpu_seconds for step in steps) // CPU_SECONDS_PER_REPEAT)
+    is_over_budget = len(repeats) > budget
+    print(f"\n{'FAILED: too many ' if is_over_budget else ''}repeats: {len(repeats)}, with a budget of {budget}")
+    return 1 if is_over_budget or any(step.failed for step in steps) else 0
 
 
 if __name__ == "__main__":

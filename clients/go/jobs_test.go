@@ -329,11 +329,13 @@ func leaseSurvivesKill(t *testing.T, s *servers, mails *Queue) bool {
 // The lease is renewed while the program holds the job, even across a server kill. A garbage-collected job is released.
 func TestJobsLease(t *testing.T) {
 	s, g := serve(t, 1, "8MiB")
-	for lease := 5 * time.Second; !leaseSurvivesKill(t, s, g.Jobs(fmt.Sprint("lease", lease), &JobOptions{Lease: lease})); lease *= 3 { // the machine may be slow
-		if lease > time.Minute {
-			t.Fatal("the lease is not extended")
+	repeatIfStalled(t, 1000, func(scale int) error {
+		lease := time.Duration(scale) * 5 * time.Second
+		if !leaseSurvivesKill(t, s, g.Jobs(fmt.Sprint("lease", lease), &JobOptions{Lease: lease})) {
+			return errors.New("the lease was not extended")
 		}
-	}
+		return nil
+	})
 	ctx, mails := patient(t), g.Jobs("mails", &JobOptions{Lease: time.Second})
 	_, err := mails.Put(ctx, "y")
 	check(t, err)

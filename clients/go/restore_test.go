@@ -18,18 +18,25 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 )
 
-// takeSnapshot takes a snapshot, retrying rounds that abort because the machine is slow.
+// roundMarginMs is the shortest time limit in a snapshot round.
+const roundMarginMs = 250
+
+// repeatIfLate returns the snapshot that take has taken. It calls take again if a stall made its round late.
+func repeatIfLate(t *testing.T, take func() (*SnapshotFile, error)) (file *SnapshotFile) {
+	t.Helper()
+	repeatIfStalled(t, roundMarginMs, func(int) (err error) {
+		file, err = take()
+		if !errors.Is(err, Unavailable) && !errors.Is(err, Aborted) && !errors.Is(err, DeadlineExceeded) {
+			check(t, err)
+		}
+		return err
+	})
+	return file
+}
+
 func takeSnapshot(t *testing.T, g *Grid) *SnapshotFile {
-	for {
-		file, err := g.TakeSnapshot(patient(t))
-		if err == nil {
-			return file
-		}
-		if errors.Is(err, FailedPrecondition) || errors.Is(err, InvalidArgument) {
-			t.Fatal(err)
-		}
-		t.Log(err)
-	}
+	t.Helper()
+	return repeatIfLate(t, func() (*SnapshotFile, error) { return g.TakeSnapshot(patient(t)) })
 }
 
 // A snapshot is taken, listed, fetched and restored, as on the command line.
@@ -53,10 +60,12 @@ func TestSnapshots(t *testing.T) {
 	}
 	defer discovered.Close()
 	taken := takeSnapshot(t, discovered)
-	var silent []error
-	files, silent, err := g.Snapshots(ctx)
-	for ; err == nil && len(silent) > 0; files, silent, err = g.Snapshots(ctx) { // retry if the machine stalls
-	}
+	var files []SnapshotFile
+	repeatIfStalled(t, roundMarginMs, func(int) error {
+		var silent []error
+		files, silent, err = g.Snapshots(ctx)
+		return errors.Join(silent...)
+	})
 	if err != nil || len(files) == 0 || files[0].Name != taken.Name || files[0].Bytes != taken.Bytes || taken.Bytes == 0 ||
 		files[0].Header.Round != taken.Header.Round {
 		t.Fatalf("%+v, %v; want %+v", files, err, taken)

@@ -13,13 +13,7 @@ import (
 func TestSnapshotLabels(t *testing.T) {
 	g := openUnprotected(t)
 	ctx := patient(t)
-	taken, err := g.TakeLabeledSnapshot(ctx, "best")
-	for (errors.Is(err, Unavailable) || errors.Is(err, Aborted) || errors.Is(err, DeadlineExceeded)) && ctx.Err() == nil { // the machine is slow
-		taken, err = g.TakeLabeledSnapshot(ctx, "best")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	taken := repeatIfLate(t, func() (*SnapshotFile, error) { return g.TakeLabeledSnapshot(ctx, "best") })
 	takeSnapshot(t, g)
 	if name, err := g.ResolveLabel(ctx, "best"); err != nil || name != taken.Name {
 		t.Error(name, err)
@@ -28,7 +22,7 @@ func TestSnapshotLabels(t *testing.T) {
 		t.Error(files, err)
 	}
 	path := filepath.Join(t.TempDir(), "best.mcsnap")
-	if err = g.FetchSnapshot(ctx, "best", path); err != nil {
+	if err := g.FetchSnapshot(ctx, "best", path); err != nil {
 		t.Fatal(err)
 	}
 	snapshot, err := OpenSnapshot(path)

@@ -10,6 +10,7 @@ from cli import Terminal, run, start
 from lib import case
 from lib.exact import plain
 from lib.grid import Grid, program
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_for_end, wait_until
 
 FIELDS = {"op", "size", "depth", "connections", "threads", "synchronous", "address", "span", "seconds", "operations", "operations_per_second", "bytes",
@@ -19,14 +20,15 @@ LATENCIES = ("p50", "p90", "p99", "p99_9", "max")
 
 class Bench(unittest.TestCase):
     def bench(self, grid, *options, seconds=0.1):
-        """A run of so many seconds, and longer ones if the machine is too slow for a single operation in that time. Returns the report."""
-        while True:
-            done = run("bench", "--json", "--seconds", seconds, *options, config=grid.config)
+        """Runs for `seconds`, or longer if a stall left no time for a single operation. Returns the report."""
+        def attempt(scale):
+            done = run("bench", "--json", "--seconds", seconds * scale**2, *options, config=grid.config)
             self.assertEqual(done.returncode, 0, done.stderr)
             report = json.loads(done.stdout)
-            if report["operations"] > 0 or seconds > PATIENCE_S / 4:
-                return report
-            seconds *= 4
+            if report["operations"] == 0:
+                raise Late("no operation has completed")
+            return report
+        return repeat_if_stalled(self, seconds / 2, attempt)
 
     def check(self, report):
         self.assertEqual(set(plain(report)), FIELDS)

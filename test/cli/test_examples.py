@@ -18,7 +18,7 @@ import unittest
 from cli import TOP, commands, environment, run, write_table_files
 from lib import case
 from lib.grid import Grid, neighbours, program
-from lib.snapshots import late
+from lib.snapshots import assert_in_time, repeat_if_late
 from lib.waiting import PATIENCE, wait_for_end
 
 GOLDEN = os.path.join(TOP, "test", "compat", "golden", "snapshot-v1.mcsnap")
@@ -163,6 +163,12 @@ class Examples(unittest.TestCase):
             subprocess.run(["zstd", "-q", self.grid.path("data.bin"), "-o", self.grid.path("data.zst")], check=True)
 
     def run_example(self, line: str) -> None:
+        if "snapshot now" in line:
+            repeat_if_late(lambda: self.try_example(line))
+        else:
+            self.try_example(line)
+
+    def try_example(self, line: str) -> None:
         """Runs an example until it exits, pressing keys or writing to the grid if it waits for that."""
         if "--timeout" in line:
             command = re.sub(r"(?<=status --timeout )\w+", PATIENCE, line)
@@ -183,9 +189,8 @@ class Examples(unittest.TestCase):
                 self.grid.mcomp("write", 64, "--hex", "01000000")
                 self.grid.mcomp("add", 0, 1)
         code = terminal.wait()
-        if code and "snapshot now" in line and late(terminal.seen):
-            self.run_example(line)
-            return
+        if code and "snapshot now" in line:
+            assert_in_time(terminal.seen)
         ended = INTERRUPTED if re.search(ENDLESS, line) else (0, 128 + signal.SIGPIPE) if "| less" in line else (0,)
         if re.search(MAY_FIND_NOTHING, line):
             ended = (0, 1)

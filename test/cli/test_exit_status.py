@@ -16,7 +16,7 @@ from cli import RUN_S, TOP, command_line, environment, write_table_files
 from lib import case
 from lib.grid import Grid, Port
 from lib.replicated import ReplicatedGrid
-from lib.snapshots import late
+from lib.snapshots import ROUND_MARGIN_S, assert_in_time
 from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE, wait_until
 
@@ -167,8 +167,8 @@ def run_row(grid: Grid, port: int, line: str, expected: str) -> str:
             return f"{line}: does not exit\n"
         finally:
             process.kill()
-    if words[:2] == ["snapshot", "now"] and expected == "0" and late(output):
-        return run_row(grid, port, line, expected)
+    if words[:2] == ["snapshot", "now"] and expected == "0":
+        assert_in_time(output)
     if not timeout and expected == "0" and process.returncode == 4:
         raise Late(output)
     allowed = {"x": (1, 4), "s": (0, 130)}.get(expected) or (int(expected),)
@@ -188,12 +188,14 @@ class ExitStatus(unittest.TestCase):
         os.unlink(grid.authorities[grid.name].ca_key)
         return grid.authorities[grid.name].folder
 
+    def run_until_in_time(self, grid: Grid, port: int, line: str, expected: str) -> str:
+        margin_s = ROUND_MARGIN_S if line.startswith("snapshot now") else 2
+        return repeat_if_stalled(self, margin_s, lambda _: run_row(grid, port, line, expected))
+
     def check(self, grid: Grid, situation: int) -> None:
         port = self.enterContext(contextlib.closing(Port())).number
         rows = [(line, results[situation]) for results, line in ROWS]
-        problems = [
-            repeat_if_stalled(self, 2, lambda _, row=row: run_row(grid, port, *row)) for row in rows if row[1] in "0s"
-        ]
+        problems = [self.run_until_in_time(grid, port, *row) for row in rows if row[1] in "0s"]
         with concurrent.futures.ThreadPoolExecutor(8) as pool:  # most of these wait for their timeout
             problems += pool.map(lambda row: run_row(grid, port, *row), [row for row in rows if row[1] not in "0s"])
         with self.subTest(situation=situation):

@@ -23,7 +23,7 @@ from lib import case, network
 from lib.grid import random_digits
 from lib.hosts import Hosts, check_support
 from lib.python_client import mcomp
-from lib.snapshots import late
+from lib.snapshots import assert_in_time, repeat_if_late
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 NO_NETWORK = network.enter()  # the files have fixed addresses
@@ -217,11 +217,21 @@ class RunningCase(ChangeCase):
         line = re.sub(r"\b(1h|5min)\b", PATIENCE, line)
         if "--timeout" not in line and "--wait" not in line:
             line = line.replace("mcomp --config", f"mcomp --timeout {PATIENCE} --config")
-        done = subprocess.run(["sh", "-c", line], capture_output=True, text=True, timeout=RUN_S, check=False, **options)
-        if done.returncode and line.endswith("snapshot now") and late(done.stderr):
-            self.shell(line)
-        elif done.returncode:
-            self.fail(f"{line}\n{done.stdout}{done.stderr}{self.hosts.read_logs(25)}")
+        takes_snapshot = line.endswith("snapshot now")
+
+        def attempt() -> None:
+            done = subprocess.run(
+                ["sh", "-c", line], capture_output=True, text=True, timeout=RUN_S, check=False, **options
+            )
+            if done.returncode and takes_snapshot:
+                assert_in_time(done.stderr)
+            if done.returncode:
+                self.fail(f"{line}\n{done.stdout}{done.stderr}{self.hosts.read_logs(25)}")
+
+        if takes_snapshot:
+            repeat_if_late(attempt)
+        else:
+            attempt()
 
     def follow(self, output: str) -> None:
         for line in find_commands(output):

@@ -17,7 +17,7 @@ from cli import RUN_S, TOP, Terminal, run, start
 from lib import case
 from lib.exact import plain
 from lib.grid import Grid, Port
-from lib.snapshots import SCHEMA, Exchange, File, begin_collection, directory, files, late, take
+from lib.snapshots import SCHEMA, Exchange, File, assert_in_time, begin_collection, directory, files, repeat_if_late, take
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import Connection, decode, encode, frame, take_varint
 
@@ -163,11 +163,13 @@ class OnAGrid(unittest.TestCase):
         return self.enterContext(Grid(snapd=True, **{"nodes": 3, "segment_size": K, **options}))
 
     def ask(self, grid, *arguments):
-        """Again while a round fails for want of time."""
-        done = run("snapshot", *arguments, config=grid.config)
-        while done.returncode != 0 and late(done.stderr):
+        """Runs a snapshot command, and again if a stall made it late."""
+        def attempt():
             done = run("snapshot", *arguments, config=grid.config)
-        return done
+            if done.returncode != 0:
+                assert_in_time(done.stderr)
+            return done
+        return repeat_if_late(attempt)
 
     def json(self, grid, *arguments, code=0):
         done = self.ask(grid, *arguments, "--json")
@@ -269,8 +271,9 @@ class OnAGrid(unittest.TestCase):
             shown = run("snapshot", "status", config=grid.config).stdout
             terminal.process.send_signal(signal.SIGINT)
             seen += terminal.finish()
-            if terminal.process.returncode == 0 or late(seen):
-                return False  # the round was through, or failed for want of time
+            if terminal.process.returncode == 0:
+                return False  # the round was through
+            assert_in_time(seen)
             self.assertEqual(terminal.process.returncode, 130, seen)
             self.assertRegex(seen, r"collect \d+ \d+ \d+ % .* of 48 MiB")
             self.assertIn("mcomp: snapshot now: interrupted", seen)
@@ -279,7 +282,7 @@ class OnAGrid(unittest.TestCase):
             self.assertEqual((len(running["nodes"]), running["bytes_total"]), (3, 48 * K))
             self.assertIn(" written, ", shown)
             return True
-        wait_until(attempt, what="a round that collects, and an interrupt")
+        wait_until(lambda: repeat_if_late(attempt), what="a round that collects, and an interrupt")
 
     def test_a_node_without_snapshot_process_fails_the_round_and_is_named(self):
         grid = self.start(nodes=2)

@@ -36,7 +36,7 @@ from lib import case, network
 from lib.forwarder import Forwarder
 from lib.grid import Daemon, Grid, program
 from lib.replicated import HOME, PRIMARY, SECOND, LoopbackHosts, ReplicatedGrid
-from lib.snapshots import late, status
+from lib.snapshots import assert_in_time, is_late, repeat_if_late, status
 from lib.stalls import repeat_if_stalled, timing
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
@@ -367,12 +367,12 @@ class NamesAndCertificates(Scenario):
         self.succeed("open", grid.config)
         self.add()
 
-        def take_snapshots() -> bool:
+        def take_snapshots() -> None:
             errors = {name: reply for name, reply in self.send("snapshot", "-").items() if reply != "ok"}
-            self.assertTrue(all(map(late, errors.values())), errors)
-            return not errors
+            self.assertTrue(all(map(is_late, errors.values())), errors)
+            assert_in_time(str(errors))
 
-        wait_until(take_snapshots, what="snapshot rounds that keep their time limits")
+        repeat_if_late(take_snapshots)
         self.close()
 
     def test_revoked_node_is_refused(self) -> None:
@@ -483,7 +483,7 @@ class TwoCopies(Scenario):
             wait_until(lambda: grid.status(0, SECOND).get("copy_role") == PRIMARY, what="the takeover")
             grid.start_snapshot_processes((1, HOME))
         for name, reply in replies.result().items():  # On a slow machine, the rounds may run out first.
-            self.assertTrue(reply == "ok" or "node 1" in reply or late(reply), f"{name}: {reply}")
+            self.assertTrue(reply == "ok" or "node 1" in reply or is_late(reply), f"{name}: {reply}")
 
     def test_snapshot_outlasts_the_leaders_server(self) -> None:
         self.check_snapshot_outlasts(lambda: self.grid.processes[0, HOME].kill(signal.SIGTERM))

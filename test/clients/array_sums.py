@@ -22,7 +22,7 @@ from lib import case, releases
 from lib.durable import DurableGrid
 from lib.grid import Grid, program
 from lib.python_client import mcomp
-from lib.snapshots import take
+from lib.snapshots import take_after_fault
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 from lib.wire import Connection
 
@@ -173,7 +173,7 @@ class Faults(unittest.TestCase):
                 grid.start_machines(*MACHINES)
                 grid.wait_for_two_copies()
             training.wait_for_calls()
-            wait_until(lambda: take(grid)["status"] == "OK", what="the snapshot processes to find their nodes")
+            take_after_fault(grid)
             training.finish()
             self.assertGreater(sum(map(grid.count_updates, MACHINES)), 0)
             grid.assert_copies_are_equal()

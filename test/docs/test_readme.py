@@ -20,6 +20,7 @@ import unittest
 
 from lib import case
 from lib.grid import Port, program, random_digits
+from lib.snapshots import assert_in_time, repeat_if_late
 from lib.stalls import assert_answered, repeat_if_stalled
 from lib.waiting import PATIENCE, PATIENCE_S
 
@@ -110,8 +111,8 @@ class Readme(unittest.TestCase):
         if has_servers:
             lines.append("trap 'kill $(jobs -p) 2>/dev/null; wait; for i in 0 1 2; do mcompd --node $i --reset; done' EXIT")
         for command, _ in steps:
-            if command == "mcomp snapshot now":  # a round fails if the machine stalls
-                lines.append(f"for _ in {{1..10}}; do {command} && break; done >>snapshot.log 2>&1; printf '{STEP}' >&3")
+            if command == "mcomp snapshot now":
+                lines.append(f"{command} >snapshot.log 2>&1; printf '{STEP}' >&3")
                 continue
             lines.append(f"{{ {command}\n}} >&3 2>&1 </dev/null 3>&-; printf '{STEP}' >&3")
             if command.startswith(("mcompd ", "for ")) and "&" in command:
@@ -127,8 +128,8 @@ class Readme(unittest.TestCase):
     def test_readme(self):
         with open(self.path("share.py"), "w", encoding="utf-8") as file:
             file.write(next(text for language, text in blocks("README.md", "Try it") if language == "python"))
-        # A snapshot fails if the machine stalls, and the next attempt needs a new array.
-        share = f"for _ in {{1..5}}; do {shlex.quote(sys.executable)} share.py 2>>python.log && break; mcomp region drop table >>python.log; done"
+        # If a stall makes the snapshot fail, the next attempt needs a new array.
+        share = f"{shlex.quote(sys.executable)} share.py 2>snapshot.log || mcomp region drop table >>python.log"
         write, note_time, *undo = session("README.md", "Dictionaries, queues and locks")
         # The README says "a few seconds later": the current second must already show the program's last write.
         in_past = 'mcomp snapshot read --raw "@$(date -Is)" dict/runs 2>>past.log | grep -qa epoch'
@@ -136,7 +137,8 @@ class Readme(unittest.TestCase):
         undo.insert(1, ("mcomp dict list runs | grep -c best", "0\n"))
         on_disk = self.enterContext(tempfile.TemporaryDirectory(dir="/var/tmp"))
         with dev_grid("--data", on_disk) as url:
-            self.run_session([(share, "4.0 81920.0\n"), write, (wait, ""), note_time, *undo, ("mcomp jobs take reviews", "best\n")], url)
+            repeat_if_late(lambda: self.run_session([(share, "4.0 81920.0\n")], url))
+            self.run_session([write, (wait, ""), note_time, *undo, ("mcomp jobs take reviews", "best\n")], url)
 
     @needs_protobuf
     def test_guide(self):
@@ -172,9 +174,12 @@ class Readme(unittest.TestCase):
     def test_arrays(self):
         with open(self.path("train.py"), "w", encoding="utf-8") as file:
             file.write(blocks("docs/use/arrays.md")[0][1])
-        train = f"for _ in {{1..5}}; do {shlex.quote(sys.executable)} train.py 2>>python.log && break; done"  # a snapshot fails if the machine stalls
-        steps = [(train, "True\n"), *session("docs/use/arrays.md", "Read and write", "Use other libraries", "Types and files")]
-        self.check_on_dev_grid([*steps, ("mcomp save --npy experiment - | cmp - embeddings.npy", "")], 4)
+        train = f"{shlex.quote(sys.executable)} train.py 2>snapshot.log"
+        steps = session("docs/use/arrays.md", "Read and write", "Use other libraries", "Types and files")
+        self.assertGreaterEqual(len(steps), 2)
+        with dev_grid() as url:
+            repeat_if_late(lambda: self.run_session([(train, "True\n")], url))
+            self.run_session([*steps, ("mcomp save --npy experiment - | cmp - embeddings.npy", "")], url)
 
     @needs_protobuf
     def test_transactions(self):
@@ -220,6 +225,8 @@ class Readme(unittest.TestCase):
         if url:
             environment["MCOMP_URL"] = url
         shown_there, done = self.on_terminal(self.script(steps, has_servers=not url), environment)
+        if os.path.exists(self.path("snapshot.log")):
+            assert_in_time(self.read("snapshot.log"))
         logs = "".join(self.read(name) for name in sorted(os.listdir(self.folder)) if name.endswith(".log"))
         for (command, shown), output in zip(steps, shown_there, strict=True):
             got = "".join(line for line in PROGRESS.sub("", output).splitlines(keepends=True) if not NOTICE.search(line)).replace(self.name, "demo")

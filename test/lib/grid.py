@@ -20,14 +20,13 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 import traceback
 import unittest
 
 from lib import case
 from lib.certificates import Authority
 from lib.requirements import explain_small_shm
-from lib.snapshots import late
+from lib.snapshots import assert_in_time, repeat_if_late
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 from lib.wire import Closed, Connection, Malformed
 
@@ -435,16 +434,19 @@ class Grid:
 
     def mcomp(self, *arguments, stdin=b"", check=True):
         """Run the command line tool, patiently unless the arguments have a --timeout. Returns the finished process with its output as bytes; check: it must
-        exit with 0, and `snapshot now` is requested again if its rounds miss their time limits, as they may on a slow machine."""
+        exit with 0, and `snapshot now` is requested again if a stall made its round late."""
         foreign = os.environ.get("MCOMP_CERT") in Grid.administrators  # this grid's, or that of one beside it
         timeout = [] if "--timeout" in arguments else ["--timeout", PATIENCE]
-        end = time.monotonic() + PATIENCE_S
-        while True:
+        takes_snapshot = check and ("snapshot", "now") in zip(arguments, arguments[1:])
+
+        def attempt():
             done = subprocess.run([program("mcomp"), "-c", self.config, *timeout, *[str(a) for a in arguments]], input=stdin, capture_output=True,
                                   timeout=2 * PATIENCE_S, check=False, env={**os.environ, **self.become} if foreign else None)
-            takes_snapshot = check and ("snapshot", "now") in zip(arguments, arguments[1:])
-            if not (takes_snapshot and done.returncode and late((done.stdout + done.stderr).decode("utf-8", "replace"))) or time.monotonic() > end:
-                break
+            if takes_snapshot and done.returncode:
+                assert_in_time((done.stdout + done.stderr).decode("utf-8", "replace"))
+            return done
+
+        done = repeat_if_late(attempt) if takes_snapshot else attempt()
         if check and done.returncode != 0:
             raise AssertionError(f"mcomp {arguments} ended with {done.returncode}: {done.stderr.decode('utf-8', 'replace')}")
         return done

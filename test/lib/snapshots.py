@@ -5,11 +5,15 @@ import re
 import select
 import socket
 import sys
-import time
+from collections.abc import Callable
+from typing import Any, TypeVar
 
-from lib.stalls import report_repeat
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import STATUS_NAME, Closed, decode, encode, frame, take_varint, tls_context, varint
+
+T = TypeVar("T")
+Answer = TypeVar("Answer", str, dict[str, Any])
 
 PAGE = 4096
 CHUNK = 262144
@@ -19,6 +23,7 @@ NONE, ZSTD = 1, 2
 IDLE, FREEZE, CUT, COLLECT, COMMIT = 1, 2, 3, 4, 5
 FROZEN, OLD, BUSY, GROWN = 1, 2, 3, 4
 SUFFIX = ".mcsnap"
+ROUND_MARGIN_S = 0.25  # the shortest time limit in a round
 # What a round says that ended because somebody in it was slow, or because one before it did.
 LATE = re.compile(r"not frozen in time|answer the cut in time|its lease ran out|another round holds it|stopped sending its part|be reached in time|"
                   r"did not answer in \d+ ms|takes no part in round|was ended, or took too long|ended while its pages were|it does not answer")
@@ -180,28 +185,58 @@ class Exchange:
         return answer
 
 
-def late(answer):
-    """Did a round fail for want of time, as it may on a machine that is slow? The text of an error may be given as well.
-    Since callers then request another round, each late one is counted in the summary of the run."""
-    found = LATE.search(answer if isinstance(answer, str) else answer["status"] != "OK" and answer["message"] or "")
-    if found:
-        report_repeat(f"{os.path.basename(sys.argv[0])}: a snapshot round was late ({found[0]})")
-    return bool(found)
+def is_late(answer: str | dict[str, Any]) -> bool:
+    """Returns True if a response, or the text of an error, reports that a round has missed a time limit."""
+    return bool(LATE.search(answer if isinstance(answer, str) else answer["message"]))
+
+
+def assert_in_time(answer: Answer) -> Answer:
+    """Returns the response or text, or raises Late if it reports a late round. Call it within repeat_if_late()."""
+    if is_late(answer):
+        raise Late(answer if isinstance(answer, str) else answer["message"])
+    return answer
+
+
+def repeat_if_late(attempt: Callable[[], T]) -> T:
+    """Returns attempt(), which is repeated if a stall made its round late. It must raise Late then, or a client's error."""
+
+    def run(_scale: int) -> T:
+        try:
+            return attempt()
+        except Exception as error:
+            if not isinstance(error, AssertionError):
+                assert_in_time(str(error))
+            raise
+
+    return repeat_if_stalled(f"{os.path.basename(sys.argv[0])}, snapshot", ROUND_MARGIN_S, run)
 
 
 def take_on(exchange):
-    """Ask for a snapshot, and again while rounds fail for want of time. Returns the whole answer."""
-    end = time.monotonic() + PATIENCE_S
-    while True:
-        answer = exchange.call("take_snapshot")
-        if not late(answer) or time.monotonic() > end:
-            return answer
+    """Requests a snapshot, and returns the whole response. A late round is repeated after a stall."""
+    return repeat_if_late(lambda: assert_in_time(exchange.call("take_snapshot")))
 
 
 def take(grid, node=0):
     """take_on() a connection of its own."""
     with Exchange(grid, node) as exchange:
         return take_on(exchange)
+
+
+def take_once(grid: Any) -> dict[str, Any]:
+    """Requests a snapshot, and returns the response even if its round was late."""
+    with Exchange(grid) as exchange:
+        return exchange.call("take_snapshot")
+
+
+def take_after_fault(grid: Any) -> dict[str, Any]:
+    """Requests snapshots until one succeeds. Use it only during or after a fault that the test has caused."""
+
+    def attempt() -> dict[str, Any] | None:
+        answer = take_once(grid)
+        assert answer["status"] in ("OK", "UNAVAILABLE", "ABORTED"), answer
+        return answer if answer["status"] == "OK" else None
+
+    return wait_until(attempt, what="a snapshot after the fault")
 
 
 def status(grid, node=0):
@@ -211,16 +246,19 @@ def status(grid, node=0):
 
 
 def begin_collection(grid, exchange, node=0):
-    """Ask for a snapshot, and again if its round fails for want of time, until one is collecting. False: it was through before that was seen."""
+    """Requests a snapshot, and waits until its round is collecting. Returns False if it ended before that was seen."""
     answered = select.poll()
     answered.register(exchange.socket, select.POLLIN)
-    while True:
+
+    def attempt() -> bool:
         exchange.send("take_snapshot")
         wait_until(lambda: status(grid, node)["phase"] == COLLECT or answered.poll(0), what="the collection")
         if not answered.poll(0):
             return True
-        if not late(exchange.receive()):
-            return False
+        assert_in_time(exchange.receive())
+        return False
+
+    return repeat_if_late(attempt)
 
 
 class File:

@@ -9,15 +9,33 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <cmocka.h>
 
-#define STALL_MS_MIN 15 /* Half of the shortest timeout that a test uses. */
+#define ATTEMPTS_MAX 3
+#define THREADS_MAX 256
+#define TIMEOUT_PER_STALL                                                                       \
+    16 /* A stall must last for this fraction of the timeout. Some attempts divide theirs by 8. \
+        */
 
 enum { SCHEDSTAT_RAN = 0, SCHEDSTAT_WAITED = 1, STAT_STOLEN = 8 }; /* fields of files in /proc */
 
-static int64_t stalled_before_ms;
+/** The counters of this process at one time. */
+struct sample {
+    int64_t time_ns;   /* Monotonic. */
+    int64_t ran_ns;    /* CPU time of all threads. */
+    int64_t stolen_ms; /* How long the hypervisor has withheld an average CPU. */
+    size_t threads;
+    struct {
+        long id;
+        int64_t waited_ns; /* How long the thread has waited for a CPU. */
+    } thread[THREADS_MAX];
+};
+
+static struct sample at_start;
+static int attempts;
 
 /** Returns a field of the file's first line as a number, or 0. Fields are separated by spaces, and counted from 0. */
 static int64_t read_field(const char *path, int index)
@@ -57,31 +75,66 @@ static int64_t read_waited_ns(const char *thread_directory)
     return read_field(path, SCHEDSTAT_WAITED);
 }
 
-/** Returns how long this process's threads have waited for a CPU, or for the hypervisor to run an average CPU. */
-static int64_t read_stalled_ms(void)
+static int64_t read_clock_ns(clockid_t clock)
+{
+    struct timespec time;
+    assert_int_equal(clock_gettime(clock, &time), 0);
+    return time.tv_sec * INT64_C(1000000000) + time.tv_nsec;
+}
+
+static void take_sample(struct sample *sample)
 {
     glob_t threads;
-    int64_t waited_ns = 0, stolen_ms = read_field("/proc/stat", STAT_STOLEN) * 1000 / sysconf(_SC_CLK_TCK);
+    sample->time_ns = read_clock_ns(CLOCK_MONOTONIC_RAW);
+    sample->ran_ns = read_clock_ns(CLOCK_PROCESS_CPUTIME_ID);
+    sample->stolen_ms =
+        read_field("/proc/stat", STAT_STOLEN) * 1000 / sysconf(_SC_CLK_TCK) / sysconf(_SC_NPROCESSORS_ONLN);
     assert_int_equal(glob("/proc/self/task/*", 0, NULL, &threads), 0);
-    for (size_t i = 0; i < threads.gl_pathc; i++)
-        waited_ns += read_waited_ns(threads.gl_pathv[i]);
+    sample->threads = threads.gl_pathc < THREADS_MAX ? threads.gl_pathc : THREADS_MAX;
+    for (size_t i = 0; i < sample->threads; i++) {
+        sample->thread[i].id = strtol(strrchr(threads.gl_pathv[i], '/') + 1, NULL, 10);
+        sample->thread[i].waited_ns = read_waited_ns(threads.gl_pathv[i]);
+    }
     globfree(&threads);
-    return waited_ns / 1000000 + stolen_ms / sysconf(_SC_NPROCESSORS_ONLN);
+}
+
+/** Returns the longest time that any one thread has waited for a CPU since the start of the attempt. It counts only
+ *  with the share of the CPUs' time that this process has not used itself. */
+static int64_t measure_stall_ms(void)
+{
+    struct sample now;
+    cpu_set_t cpus;
+    int64_t longest_ns = 0;
+    take_sample(&now);
+    for (size_t i = 0; i < now.threads; i++) {
+        int64_t waited_ns = now.thread[i].waited_ns;
+        for (size_t j = 0; j < at_start.threads; j++)
+            if (at_start.thread[j].id == now.thread[i].id)
+                waited_ns -= at_start.thread[j].waited_ns;
+        longest_ns = waited_ns > longest_ns ? waited_ns : longest_ns;
+    }
+    assert_int_equal(sched_getaffinity(0, sizeof cpus, &cpus), 0);
+    double own_share =
+        (double)(now.ran_ns - at_start.ran_ns) / (double)(now.time_ns - at_start.time_ns) / CPU_COUNT(&cpus);
+    return (int64_t)((double)longest_ns * (1 - own_share) / 1e6) + now.stolen_ms - at_start.stolen_ms;
 }
 
 uint32_t stalls_start(uint32_t timeout_ms)
 {
-    stalled_before_ms = read_stalled_ms();
+    attempts = 1;
+    take_sample(&at_start);
     return timeout_ms;
 }
 
 uint32_t stalls_repeat(const char *test, uint32_t timeout_ms)
 {
     char line[256];
-    long long stalled_ms = read_stalled_ms() - stalled_before_ms;
+    long long stalled_ms = measure_stall_ms();
     snprintf(line, sizeof line, "%s: late with a timeout of %u ms (stalled for %lld ms)", test, timeout_ms, stalled_ms);
-    if (stalled_ms < STALL_MS_MIN)
+    if (stalled_ms < timeout_ms / TIMEOUT_PER_STALL)
         fail_msg("%s: no stall explains this", line);
+    if (attempts++ == ATTEMPTS_MAX)
+        fail_msg("%s: late in every attempt", line);
     fprintf(stderr, "repeating %s\n", line);
     const char *path = getenv("MCOMP_TEST_REPEATS");
     FILE *file = path ? fopen(path, "ae") : NULL;
@@ -89,5 +142,6 @@ uint32_t stalls_repeat(const char *test, uint32_t timeout_ms)
         fprintf(file, "%s\n", line);
         fclose(file);
     }
-    return stalls_start(4 * timeout_ms);
+    take_sample(&at_start);
+    return 4 * timeout_ms;
 }

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Repeats a test case that missed a time limit because its own processes were delayed.
+"""Repeats a test case that missed a time limit because something outside the test delayed its processes.
 
 A case is repeated only if it raises Late and a stall was measured during that attempt. Any other failure is final.
-Each repeat is printed, and appended to the file $MCOMP_TEST_REPEATS if that is set."""
+Each repeat is printed, and appended to the file $MCOMP_TEST_REPEATS if that is set. scripts/test_report.py fails a run
+that has too many."""
 
 import contextlib
 import os
@@ -16,8 +17,7 @@ from lib.stall_meter import StallMeter
 
 T = TypeVar("T")
 
-SCALE_MAX = 64
-SAMPLES_PER_MARGIN = 8
+ATTEMPTS_MAX = 3
 # Client messages for a timeout that expired before the node had either answered or refused the connection.
 NO_ANSWER = re.compile(
     r"no answer within|still waiting for an answer|accepted no requests|no connection within"
@@ -46,7 +46,8 @@ def assert_answered(output: object) -> None:
             raise Late(line)
 
 
-def report_repeat(line: str) -> None:
+def report_repeat(text: str) -> None:
+    line = " ".join(text.split())
     print(f"repeating {line}", file=sys.stderr, flush=True)
     if path := os.environ.get("MCOMP_TEST_REPEATS"):
         with open(path, "a", encoding="utf-8") as file:
@@ -63,25 +64,25 @@ def repeat_if_stalled(
 ) -> T:
     """Returns attempt(scale). The scale starts at 1 and doubles with each repeat, for stretching time limits.
 
-    `margin_s` is the shortest delay that can make the case fail. Since stalls are sampled, half of it is enough.
-    With `margin_scales`, it grows with the scale. A margin of 0 allows no repeat. `root_pid` is the test's process, if
-    that is not the caller."""
+    `margin_s` is the shortest delay that can make the case fail. Since stalls are sampled, half of it is enough,
+    but it must accrue within two margins. With `margin_scales`, the margin grows with the scale. A margin of 0 allows no
+    repeat. `root_pid` is the test's process, if that is not the caller."""
     if not margin_s:
         return attempt(1)
     name = case if isinstance(case, str) else case.id().replace("__main__", os.path.basename(sys.argv[0]))
     scale = 1
     while True:
-        meter = StallMeter(root_pid or os.getpid(), margin_s / SAMPLES_PER_MARGIN)
+        meter = StallMeter(root_pid or os.getpid(), 2 * margin_s)
         try:
             with meter:
                 return attempt(scale)
         except Late as late:
             stall = f"stalled for {meter.seconds:.2f} s, margin {margin_s:g} s"
             if meter.seconds < margin_s / 2:
-                raise AssertionError(f"{late} (no stall explains this: {stall})") from late
-            if scale == SCALE_MAX:
-                raise AssertionError(f"{late} (late in every attempt: {stall})") from late
-            report_repeat(f"{name}: {' '.join(str(late).split())[:200]} ({stall})")
+                raise AssertionError(f"no stall explains this ({stall}): {late}") from late
+            if scale == 1 << (ATTEMPTS_MAX - 1):
+                raise AssertionError(f"late in every attempt ({stall}): {late}") from late
+            report_repeat(f"{name}: {str(late)[:200]} ({stall})")
         scale *= 2
         if margin_scales:
             margin_s *= 2

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A case is repeated only if it was late during a stall, and each repeat is reported."""
+"""A case is repeated only if it was late during a stall, and repeats are reported and limited."""
 
 import contextlib
 import io
@@ -14,11 +14,12 @@ import tempfile
 import unittest
 from unittest import mock
 
-from lib import case, stalls
-from lib.stall_meter import ProcessTree, read_stat
+from lib import case, snapshots, stalls
+from lib.stall_meter import ProcessTree, StallMeter, Usage, find_delay, read_stat
 from lib.waiting import idle, wait_until
 
-HOST = pathlib.Path(__file__).resolve().parents[1] / "clients" / "stall_host.py"
+TOP = pathlib.Path(__file__).resolve().parents[2]
+HOST = TOP / "test" / "clients" / "stall_host.py"
 
 
 class Repeats(unittest.TestCase):
@@ -49,8 +50,26 @@ class Repeats(unittest.TestCase):
         self.assertRaises(stalls.Late, stalls.repeat_if_stalled, "case", 0, attempt)
 
     def test_repeats_are_limited(self):
-        self.assertRaisesRegex(AssertionError, "every attempt", self.run_case, 2, *[stalls.Late()] * 7, "passed")
-        self.assertEqual(len(self.report.read_text().splitlines()), 6)
+        self.assertRaisesRegex(AssertionError, "every attempt", self.run_case, 2, *[stalls.Late()] * 3, "passed")
+        self.assertEqual(len(self.report.read_text().splitlines()), 2)
+
+    def test_only_late_rounds_are_repeated(self) -> None:
+        late = RuntimeError("node 1: it was not frozen in time")
+        with mock.patch.object(stalls, "StallMeter", return_value=mock.MagicMock(seconds=1)):
+            self.assertEqual(snapshots.repeat_if_late(mock.Mock(side_effect=[late, "passed"])), "passed")
+            self.assertRaises(OSError, snapshots.repeat_if_late, mock.Mock(side_effect=[OSError("full"), "passed"]))
+        with mock.patch.object(stalls, "StallMeter", return_value=mock.MagicMock(seconds=0)):
+            self.assertRaisesRegex(AssertionError, "no stall", snapshots.repeat_if_late, mock.Mock(side_effect=late))
+        self.assertEqual(len(self.report.read_text().splitlines()), 1)
+
+    def test_run_fails_above_its_budget(self) -> None:
+        results = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for cpu_seconds, repeats, status in (60, 5, 0), (60, 6, 1), (9000, 10, 0), (9000, 11, 1):
+            (results / "step.status").write_text(f"1 {cpu_seconds} 0 0")
+            (results / "step.repeats").write_text("case: late\n" * repeats)
+            command = [sys.executable, TOP / "scripts" / "test_report.py", results, "step"]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            self.assertEqual((done.returncode, "too many repeats" in done.stdout), (status, bool(status)), done.stdout)
 
     def test_refused_connection_is_an_answer(self):
         stalls.assert_answered("cannot be reached within 300 ms; attempts: 6, last error: connect: Connection refused")
@@ -74,8 +93,20 @@ class Repeats(unittest.TestCase):
         bystander, owner = ProcessTree(sleeper.pid), ProcessTree(os.getpid())
         cpu = str(min(os.sched_getaffinity(0)))
         rivals = [self.start("taskset", "-c", cpu, "sh", "-c", "while :; do :; done").pid for _ in range(2)]
-        wait_until(lambda: all(owner.sample(1).get(pid) for pid in rivals), what="delays of both busy processes")
-        self.assertEqual(bystander.sample(1), {sleeper.pid: 0})
+        for pid in rivals:
+            wait_until(lambda pid=pid: owner.sample(1).get(pid, Usage()).cpu_wait, what="a delay of a busy process")
+        self.assertEqual(bystander.sample(1), {sleeper.pid: Usage()})
+
+    def test_own_load_is_no_delay(self) -> None:
+        self.assertEqual(find_delay([Usage(ran=0.25, cpu_wait=0.75)] * 8, cpu_capacity_s=2), 0)
+        self.assertEqual(find_delay([Usage(ran=0.125, cpu_wait=0.875)] * 8, cpu_capacity_s=2), 0.4375)
+        self.assertEqual(find_delay([Usage(ran=1), Usage(ran=1), Usage(disk_wait=1)], cpu_capacity_s=2), 1)
+
+    def test_short_waits_do_not_add_up(self) -> None:
+        meter = StallMeter(os.getpid(), window_s=4)
+        for second in range(100):
+            meter.record(second, find_delay([Usage(cpu_wait=0.125)] * 50, cpu_capacity_s=2))
+        self.assertEqual(meter.seconds, 0.5)
 
     def test_host_repeats_after_it_was_suspended(self):
         with subprocess.Popen(

@@ -6,18 +6,19 @@ import {getEventListeners} from "node:events";
 import {pipeline} from "node:stream/promises";
 import {describe, test} from "node:test";
 import type {CommitOptions, Grid, McompError} from "../src/index.js";
-import {failure, PATIENCE, TestGrid} from "./lib.js";
+import {failure, TestGrid} from "./lib.js";
 import {Late, repeatIfStalled} from "./stalls.js";
 
 const MIB = 1 << 20;
 
-/** A call with a time-out that is to pass. On a slow machine it may pass before anything was sent: the more patient it is, the further it comes. */
-async function untilSent(call: (timeoutMs: number) => Promise<unknown>): Promise<McompError> {
-    for (let timeoutMs = 100; ; timeoutMs *= 2) {
-        const error = await failure(call(timeoutMs));
-        if (error.isOutcomeUnknown || timeoutMs > PATIENCE)
-            return error;
-    }
+/** Returns the error of a call whose timeout expires after its request was sent. */
+function untilSent(call: (timeoutMs: number) => Promise<unknown>): Promise<McompError> {
+    return repeatIfStalled("call that times out", 100, async (scale) => {
+        const error = await failure(call(200 * scale));
+        if (!error.isOutcomeUnknown)
+            throw new Late("the timeout expired before the request was sent");
+        return error;
+    });
 }
 
 describe("calls", () => {

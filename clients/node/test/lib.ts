@@ -15,7 +15,7 @@ export const SOURCE = process.env["MCOMP_SOURCE"] ?? resolve(__dirname, "..", ".
 export const PATIENCE = 300000;
 const PYTHON = process.env["MCOMP_PYTHON"] ?? "/usr/bin/python3"; // the distribution's, which has its libraries
 
-/** What a round says that ended because the machine is slow: test/lib/snapshots.py has the list. That is no defect, and another one is taken. */
+/** What a round says that ended because the machine is slow: test/lib/snapshots.py has the list. */
 const [, PARTS] = /LATE = re\.compile\(([^]*?)\)\n/.exec(readFileSync(join(SOURCE, "test", "lib", "snapshots.py"), "utf8"))!;
 export const LATE = new RegExp([...PARTS!.matchAll(/r"([^"]*)"/g)].map(([, part]) => part).join(""));
 

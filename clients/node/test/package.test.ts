@@ -5,8 +5,9 @@ import {execFileSync} from "node:child_process";
 import {cpSync, mkdirSync, readFileSync, rmSync} from "node:fs";
 import {join} from "node:path";
 import {after, before, describe, test} from "node:test";
-import {LATE, SOURCE, TestGrid} from "./lib.js";
+import {SOURCE, TestGrid} from "./lib.js";
 import {examples, HERE, NPM, PACKED, PROGRAMS, Project} from "./project.js";
+import {repeatIfLate} from "./stalls.js";
 
 const TOOLS = ["rollup@5.2.1", "@rollup/plugin-node-resolve@16.1.0"];
 const ROLLUP = `import resolve from "@rollup/plugin-node-resolve";
@@ -33,15 +34,9 @@ describe("the package for npm", () => {
         assert.equal(all.length, 12);
         for (const program of all) {
             user.write({"example.mjs": program});
-            let said: string | undefined;
-            while (said === undefined) {
-                try {
-                    said = execFileSync(process.execPath, ["example.mjs"], {cwd: user.folder, encoding: "utf8", env: {...process.env, MCOMP_CONFIG: config}});
-                } catch (error) {
-                    if (!LATE.test((error as Error).message))
-                        throw error;
-                }
-            }
+            const env = {...process.env, MCOMP_CONFIG: config};
+            const run = () => execFileSync(process.execPath, ["example.mjs"], {cwd: user.folder, encoding: "utf8", env});
+            const said = program.includes("takeSnapshot") ? await repeatIfLate(run) : run();
             assert.match(said, /hello|\[ 100n, 0n \]|notDone|demo|before|connected|worker 7|cart|mail to ana/);
         }
     }));

@@ -17,20 +17,15 @@ import {ChunkSchema, Compression, HeaderSchema, RequestSchema, ResponseSchema, S
 import {type Endpoint, Grid, McompError, SnapshotFile, type SnapshotInfo} from "../src/index.js";
 import {Restore} from "../src/snapshots/restore.js";
 import {SnapshotWriter} from "../src/snapshots/writer.js";
-import {failure, LATE, PATIENCE, SOURCE, TestGrid, until} from "./lib.js";
+import {failure, PATIENCE, SOURCE, TestGrid, until} from "./lib.js";
+import {Late, repeatIfLate, repeatIfStalled, ROUND_MARGIN_MS} from "./stalls.js";
 
 const MIB = 1 << 20,
     PAGE = 4096,
     zeros = (pages: number) => Buffer.alloc(pages * PAGE);
 
-async function takeSnapshot(grid: Grid, label?: string): Promise<SnapshotInfo> {
-    for (;;) {
-        try {
-            return await grid.takeSnapshot(label === undefined ? {} : {label});
-        } catch (error) {
-            if (!LATE.test((error as Error).message)) throw error;
-        }
-    }
+function takeSnapshot(grid: Grid, label?: string): Promise<SnapshotInfo> {
+    return repeatIfLate(() => grid.takeSnapshot(label === undefined ? {} : {label}));
 }
 
 async function testLabels(grid: Grid, servers: TestGrid): Promise<void> {
@@ -58,10 +53,11 @@ async function testRoundTrip(grid: Grid, servers: TestGrid): Promise<void> {
         taken = await takeSnapshot(grid),
         path = join(servers.directory, "snapshots", taken.name);
     assert.deepEqual([taken.bytes, taken.header!.grid], [BigInt(statSync(path).size), grid.config.grid]);
-    let found = await grid.snapshots();
-    while (found.silent.length > 0)
-        // a node may be slow on a busy machine
-        found = await grid.snapshots();
+    const found = await repeatIfStalled("list of snapshots", ROUND_MARGIN_MS, async () => {
+        const list = await grid.snapshots();
+        if (list.silent.length > 0) throw new Late("a node did not respond");
+        return list;
+    });
     const listed = JSON.parse(await servers.do("mcomp", "--json", "snapshot", "list")) as {
         file: string;
         nodes: number[];
@@ -410,13 +406,11 @@ test("listing uses the active process, or one that denies the query, or else any
                 secondSnapshotAddresses: [second.endpoint],
             },
         });
-        // A process that takes a second to respond counts as unreachable, so a slow machine needs another try.
-        await until(() =>
-            grid.snapshots().then(
-                ({files}) => files.map(({name}) => name).join() === expected.name,
-                () => false,
-            ),
-        );
+        // A process that takes a second to respond counts as unreachable.
+        await repeatIfStalled("choice of the snapshot process", 1000, async () => {
+            const names = await grid.snapshots().then(({files}) => files.map(({name}) => name).join(), String);
+            if (names !== expected.name) throw new Late(names);
+        });
         await grid.close();
     }
     for (const {server} of [closing, inactive, active, denying]) server.close();

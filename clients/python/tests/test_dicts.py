@@ -18,8 +18,8 @@ import support
 from lib import grid as real
 from lib.old_release import OldReleaseRelay
 from lib.pairs import Pairs
+from lib.snapshots import repeat_if_late
 from lib.waiting import PATIENCE_S
-from test_snapshots import retry_if_late
 
 import mcomp
 from mcomp._base import wire
@@ -426,7 +426,7 @@ class Dictionaries(unittest.TestCase):
         one = self.grid.dict("one")
         then = {str(number): number for number in range(3000)}
         one.update(then)
-        file = retry_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
+        file = repeat_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
         one["later"] = 1
         self.grid.restore_snapshot(file, timeout=PATIENCE_S)
         self.assertEqual(dict(one.items()), then)

@@ -22,9 +22,9 @@ from typing import Any
 import support
 from lib import grid as real
 from lib.pairs import Pairs
+from lib.snapshots import repeat_if_late
 from lib.stalls import timing, with_short_timeout
 from lib.waiting import PATIENCE_S, wait_until
-from test_snapshots import retry_if_late
 
 import mcomp
 from mcomp import aio
@@ -273,7 +273,7 @@ class Queues(unittest.TestCase):
         self.open(snapd=True)
         mails = self.grid.jobs("mails")
         mails.put("x")
-        file = retry_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
+        file = repeat_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
         self.assertTrue(self.take(mails).done())
         self.grid.restore_snapshot(file, timeout=PATIENCE_S)
         self.assertEqual(self.take(mails).data, "x")

@@ -150,7 +150,7 @@ class Locks(unittest.TestCase):
             with grid.lock_at(K + 256):
                 order.append(number)
 
-        with StallMeter(os.getpid()) as stalls, self.grid.lock_at(K + 256, lease=30):
+        with StallMeter(os.getpid(), 2 * WAITER_GAP_S) as stalls, self.grid.lock_at(K + 256, lease=30):
             for number in range(8):
                 grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
                 threads.append(threading.Thread(target=take, args=(number, grid), daemon=True))

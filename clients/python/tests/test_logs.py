@@ -13,8 +13,8 @@ from typing import Any
 import support
 from lib import grid as real
 from lib.pairs import Pairs
+from lib.snapshots import repeat_if_late
 from lib.waiting import PATIENCE_S, wait_until
-from test_snapshots import retry_if_late
 
 import mcomp
 from mcomp import aio
@@ -196,7 +196,7 @@ class Logs(unittest.TestCase):
         self.open(snapd=True)
         orders = self.grid.log("orders")
         orders.append("a")
-        file = retry_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
+        file = repeat_if_late(lambda: self.grid.take_snapshot(timeout=PATIENCE_S))
         orders.append("b")
         self.grid.restore_snapshot(file, timeout=PATIENCE_S)
         self.assertRaises(mcomp.OutOfRange, lambda: list(orders.read(2, wait=0)))  # a reader that had seen "b"

@@ -13,8 +13,8 @@ from unittest import mock
 import support  # noqa: F401
 from lib import grid as real
 from lib.differentials import SETTINGS, flip_byte, next_snapshot
+from lib.snapshots import repeat_if_late
 from lib.waiting import PATIENCE_S, wait_until
-from test_snapshots import retry_if_late
 
 import numpy as np
 
@@ -56,7 +56,7 @@ class SecureGrid(unittest.TestCase):
         cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
         cls.expected = create_table(cls.grid)
         cls.grid.create_region("people", shape=2, dtype=[("name", "U3"), ("age", "u1")]).array()[1] = "Ana", 40
-        cls.taken = retry_if_late(cls.grid.take_snapshot)
+        cls.taken = repeat_if_late(cls.grid.take_snapshot)
         cls.grid.drop_region("table")
         wait_until(lambda: len(cls.grid.snapshots()[0].nodes) == 2, what="the second copy")
         # A node that is slow to respond would count as one without the file.
@@ -184,7 +184,7 @@ class OneCopy(unittest.TestCase):
             real.Grid(nodes=2, segment_size=K, snapd=True) as servers,
             mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
         ):
-            expected, taken = create_table(grid), retry_if_late(grid.take_snapshot)
+            expected, taken = create_table(grid), repeat_if_late(grid.take_snapshot)
             saved, path = grid.snapshot_array(taken, "table"), pathlib.Path(servers.path("snapshots"), taken.name)
             flip_byte(path, path.read_bytes().index(expected[1000, :2].tobytes()))
             self.assertRaises(mcomp.DataLoss, saved.read)
@@ -196,7 +196,7 @@ class OneCopy(unittest.TestCase):
             mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
         ):
             grid.create_region("table", shape=WINDOW, dtype="i2").array()[:] = 7  # more than the array caches
-            first, second = retry_if_late(grid.take_snapshot), retry_if_late(grid.take_snapshot)
+            first, second = repeat_if_late(grid.take_snapshot), repeat_if_late(grid.take_snapshot)
             saved = grid.snapshot_array(first, "table")
             pathlib.Path(servers.path("snapshots"), first.name).unlink()
             self.assertEqual(saved.tolist(), [7] * WINDOW)
@@ -209,7 +209,7 @@ class OneCopy(unittest.TestCase):
             mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
         ):
             expected = create_table(grid)
-            retry_if_late(grid.take_snapshot)
+            repeat_if_late(grid.take_snapshot)
             for array in (expected, grid.region("table").array()):
                 array[500:1200], array[6000] = 0, 1
             saved = grid.snapshot_array(next_snapshot(servers, differential=True)["file"], "table")

@@ -10,14 +10,13 @@ import os
 import pathlib
 import time
 import unittest
-from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 import support  # noqa: F401  finds the others  # pylint: disable=unused-import
 from lib import grid as real
 from lib.journaled import Journaled
-from lib.snapshots import LATE
+from lib.snapshots import repeat_if_late
 from test_pair import Helper
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -29,17 +28,6 @@ from mcomp._base import wire
 from mcomp.errors import Status
 
 K = 1 << 20
-T = TypeVar("T")
-
-
-def retry_if_late(take: Callable[[], T]) -> T:
-    """Calls take() until it succeeds, ignoring rounds that fail only because the machine is slow."""
-    while True:
-        try:
-            return take()
-        except mcomp.Error as error:
-            if not LATE.search(str(error)):
-                raise
 
 
 class Snapshots(unittest.TestCase):
@@ -57,7 +45,7 @@ class Snapshots(unittest.TestCase):
         self.grid.write(K - 3, b"before")
         self.grid.write(5 * 4096, b"a" * 4096 + bytes(4096) + b"b" * 4096)
         self.grid.create_region("prices", shape=(4, 3), dtype="f8").array()[2] = 1.5
-        taken = retry_if_late(self.grid.take_snapshot)
+        taken = repeat_if_late(self.grid.take_snapshot)
         assert taken.header is not None
         self.assertEqual((taken.bytes, taken.header.grid), (os.path.getsize(self.path(taken)), self.real.name))
         found = self.grid.snapshots()
@@ -135,7 +123,7 @@ class Snapshots(unittest.TestCase):
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 await grid.write(K - 2, b"abcd")
                 # the blocking call runs its own event loop
-                taken = await asyncio.to_thread(retry_if_late, self.grid.take_snapshot)
+                taken = await asyncio.to_thread(repeat_if_late, self.grid.take_snapshot)
                 self.assertIn(taken.name, [one.name for one in await grid.snapshots()])
                 await grid.write(K - 2, b"lost")
                 with (
@@ -147,21 +135,19 @@ class Snapshots(unittest.TestCase):
                     await grid.read(K, 1, timeout=0.01)
                 self.assertEqual(await grid.restore_snapshot(taken), (0, 0, True))
                 self.assertEqual(await grid.read(K - 2, 4), b"abcd")
-                while True:
-                    try:
-                        self.assertEqual((await grid.take_snapshot()).header.nodes, 2)
-                        # a blocking call from a thread with a running loop
-                        self.assertGreater(self.grid.snapshots()[0].name, taken.name)
-                        return
-                    except mcomp.Error as error:
-                        if not LATE.search(str(error)):
-                            raise
+                loop = asyncio.get_running_loop()
+                newer = await asyncio.to_thread(
+                    repeat_if_late, lambda: asyncio.run_coroutine_threadsafe(grid.take_snapshot(), loop).result()
+                )
+                self.assertEqual(newer.header.nodes, 2)
+                # a blocking call from a thread with a running loop
+                self.assertGreater(self.grid.snapshots()[0].name, taken.name)
 
         asyncio.run(use())
 
     def test_restore_continues_after_a_server_restart(self) -> None:
         self.grid.write(0, os.urandom(2 * K))
-        taken, before = retry_if_late(self.grid.take_snapshot), self.grid.read(0, 2 * K)
+        taken, before = repeat_if_late(self.grid.take_snapshot), self.grid.read(0, 2 * K)
         self.grid.write(0, os.urandom(2 * K))
         starts = iter((0, 1))
 
@@ -280,7 +266,7 @@ class TwoCopies(unittest.TestCase):
         with mcomp.Grid(host.info["config"], timeout=PATIENCE_S) as grid:
             grid.write(K - 3, b"before")
             host.send_command(["lose", 0, "SIGKILL"])
-            taken = retry_if_late(grid.take_snapshot)
+            taken = repeat_if_late(grid.take_snapshot)
             self.assertIn(taken.name, [one.name for one in grid.snapshots()])
             grid.write(K - 3, b"behind")
             copy = grid.fetch_snapshot(taken, host.info["directory"])

@@ -26,8 +26,9 @@ from lib.certificates import Authority
 from lib.gateway import SERVICE, Status, api
 from lib.grid import Grid, program
 from lib.python_client import mcomp
-from lib.snapshots import late
-from lib.waiting import PATIENCE_S, wait_until
+from lib.snapshots import assert_in_time, repeat_if_late
+from lib.stalls import Late, repeat_if_stalled
+from lib.waiting import PATIENCE_S
 
 HOUR_MS = 3600_000
 
@@ -226,37 +227,37 @@ class EveryMethod:
         self.assertEqual([result.get.entry.value.integer for result in results], [-5, 5])
 
     def check_locks(self, grid):
-        def hold_and_release():  # the lease expires if the machine stalls
+        def hold_and_release(_scale):
             lock = grid.AcquireLock(lock="billing", holder="worker 7", wait_ms=10_000)
             holders = [holder.name for holder in grid.WatchLock(lock="billing").holders]
             if not lock.acquired:
-                return None
+                raise Late("the lock was not granted")
             renewed = grid.RenewLock(lock_token=lock.lock_token).renewed
             grid.ReleaseLock(lock_token=lock.lock_token)
             self.assertFalse(grid.RenewLock(lock_token=lock.lock_token).renewed)
-            return renewed and holders
+            if not renewed or not holders:
+                raise Late("the lease has expired")
+            return holders
 
-        self.assertEqual(wait_until(hold_and_release, what="a lock that lasts for three calls"), ["worker 7"])
+        self.assertEqual(repeat_if_stalled(self, 1, hold_and_release), ["worker 7"])
 
     def check_snapshots(self, grid):
         def call(method, **fields):
-            """Repeats the call while a round or a snapshot process misses its time limit, as it may on a slow
-            machine."""
+            """Repeats the call if a stall made a round or a snapshot process miss its time limit."""
 
             def attempt():
                 try:
                     response = method(**fields)
                 except CallError as error:
-                    if not late(error.text) and error.code not in (
-                        Status.UNAVAILABLE.value[0],
-                        Status.UNKNOWN.value[0],
-                    ):
-                        raise
-                    print(error, flush=True)
-                    return None
-                return None if getattr(response, "unreachable_nodes", None) else response
+                    if error.code in (Status.UNAVAILABLE.value[0], Status.UNKNOWN.value[0]):
+                        raise Late(error.text) from error
+                    assert_in_time(error.text)
+                    raise
+                if getattr(response, "unreachable_nodes", None):
+                    raise Late(f"unreachable nodes: {response.unreachable_nodes}")
+                return response
 
-            return wait_until(attempt, what="a response from the snapshot processes")
+            return repeat_if_late(attempt)
 
         label = f"label-{os.urandom(4).hex()}"
         labeled = call(grid.TakeLabeledSnapshot, label=label).snapshot.name

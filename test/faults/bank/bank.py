@@ -22,7 +22,7 @@ import time
 from faults.bank import power_cuts, tellers
 from lib import network
 from lib.grid import Grid, program
-from lib.snapshots import COLLECT, IDLE, Exchange, directory, status, take
+from lib.snapshots import COLLECT, IDLE, Exchange, directory, status, take_once
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.wire import Closed, Connection
 
@@ -126,7 +126,7 @@ class Campaign:
         end = time.monotonic() + PATIENCE_S
         while True:
             asked_ns = time.monotonic_ns()
-            answer = take(self.grid)
+            answer = take_once(self.grid)
             self.attempts += 1
             if answer["status"] == "OK":
                 self.round_s = (time.monotonic_ns() - asked_ns) / 1e9

@@ -9,7 +9,7 @@ import time
 from faults.bank import tellers
 from lib import growth
 from lib.grid import PROGRAMS, program
-from lib.snapshots import Exchange, directory, take
+from lib.snapshots import Exchange, directory, take_once
 from lib.waiting import wait_until
 
 PROGRAMS["dict_teller"] = "test/faults/bank/dict_teller"
@@ -60,7 +60,7 @@ class GrowingCampaign(tellers.Campaign):
             fault()
             self.check_snapshot(exchange.receive(), least)
         least = self.done()
-        wait_until(lambda: self.check_snapshot(take(self.grid), least), what="a snapshot")
+        wait_until(lambda: self.check_snapshot(take_once(self.grid), least), what="a snapshot")
 
     def finish(self):
         for teller in self.tellers:

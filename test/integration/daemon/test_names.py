@@ -10,8 +10,8 @@ import unittest
 
 from lib import case
 from lib.grid import Grid, program
-from lib.snapshots import status, take
-from lib.waiting import PATIENCE_S, wait_until
+from lib.snapshots import status, take, take_after_fault
+from lib.waiting import PATIENCE_S
 
 OWN_HOSTS = ("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"')
 
@@ -109,7 +109,7 @@ class HostNames(unittest.TestCase):
             response = take(grid)
             self.assertRegex(response["message"], "node [12] answers there, not node [12]")
             grid.write_hosts(2, 4, 3)
-            wait_until(lambda: take(grid)["status"] == "OK", what="a snapshot")
+            take_after_fault(grid)
             self.assertEqual(status(grid)["last_error"], "")
 
     def test_name_with_an_address_that_has_no_listener(self):

@@ -8,7 +8,7 @@ import unittest
 
 from lib import case
 from lib.grid import Grid
-from lib.stalls import assert_answered, with_timeout_option
+from lib.stalls import Late, assert_answered, repeat_if_stalled, with_timeout_option
 from lib.waiting import wait_until
 from lib.wire import Connection, encode, frame, request, varint
 
@@ -87,14 +87,16 @@ class CommandLine(unittest.TestCase):
 
     def test_bench_reports_operations_and_no_errors(self):
         with Grid(nodes=2) as grid:
+            def bench(op, scale):
+                arguments = ("--op", op, "--size", 8, "--depth", 4, "--connections", 2, "--seconds", 0.2 * scale**2, "--json")
+                report = json.loads(grid.mcomp("bench", *arguments).stdout)
+                if report["operations"] == 0:
+                    raise Late("no operation has completed")
+                return report
+
             for op in ("read", "write", "add", "mixed"):
-                for seconds in (0.2, 1, 5, 20):  # a slow machine may need long for a single one
-                    arguments = ("--op", op, "--size", 8, "--depth", 4, "--connections", 2, "--seconds", seconds, "--json")
-                    report = json.loads(grid.mcomp("bench", *arguments).stdout)
-                    if report["operations"] > 0:
-                        break
+                report = repeat_if_stalled(self, 0.1, lambda scale, op=op: bench(op, scale))
                 self.assertEqual((report["op"], report["errors"], report["bytes"]), (op, 0, 8 * report["operations"]))
-                self.assertGreater(report["operations"], 0)
                 times = [report["latency_ns"][name] for name in ("p50", "p90", "p99", "p99_9", "max")]
                 self.assertEqual(times, sorted(times))
 

@@ -11,6 +11,7 @@ import unittest
 from lib import case
 from lib.grid import Grid
 from lib.snapshots import take
+from lib.stalls import Late, repeat_if_stalled
 from lib.txn import Session, said, write
 from lib.wire import Closed, Connection
 
@@ -156,15 +157,15 @@ class Watch(unittest.TestCase):
                 node.receive()
 
     def lives_on_after(self, grid, wait):
-        """Is a connection still good right after it has waited for longer than idle_timeout? A machine that stands still then may try again."""
-        for _ in range(5):
+        """Is a connection still good right after it has waited for longer than idle_timeout?"""
+        def attempt(_scale):
             with Connection(grid.port(0)) as node:
                 try:
                     wait(node)
                     return node.call("read", address=0, length=1)["status"] == "OK"
-                except (Closed, ConnectionError):
-                    pass
-        return False
+                except (Closed, ConnectionError) as error:
+                    raise Late("the connection was closed as idle") from error
+        return repeat_if_stalled(self, 0.25, attempt)
 
     def test_a_connection_that_waits_for_an_answer_is_not_idle(self):
         with Grid(nodes=1, server='idle_timeout = "500ms"') as grid:

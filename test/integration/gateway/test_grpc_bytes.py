@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from lib import case
 from lib.gateway import SERVICE, Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid, Port
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 MIB = 1 << 20
@@ -24,19 +25,17 @@ def call_encoded(client, method, request):
     )
 
 
-def await_own_error(call, **fields):
-    """Returns the error with which the gateway answers at the deadline. On a slow machine the client gives up first, so
-    the deadline grows."""
-    timeout = 0.5
-    while True:
-        try:
-            call(timeout=timeout, **fields)
-        except grpc.RpcError as error:
-            if error.code() != Status.DEADLINE_EXCEEDED or timeout > PATIENCE_S:
-                return error
-        else:
-            raise AssertionError("the call succeeded")
-        timeout *= 2
+def await_own_error(test, call, **fields):
+    """Returns the error with which the gateway answers shortly before the deadline."""
+
+    def attempt(scale):
+        with test.assertRaises(grpc.RpcError) as raised:
+            call(timeout=1.6 * scale, **fields)
+        if raised.exception.code() == Status.DEADLINE_EXCEEDED:
+            raise Late("the client gave up before the gateway")
+        return raised.exception
+
+    return repeat_if_stalled(test, 0.1, attempt)
 
 
 class SharedGrid(GatewayCase):
@@ -381,8 +380,8 @@ class Faults(GatewayCase):
             client.Write(region="wide", offset=boundary, data=b"alive")
             self.assertFalse(any(lookup.done() for lookup in lookups))
             for error in (
-                await_own_error(client.Read, address=0, length=1),
-                await_own_error(client.Write, address=NODE - 1, data=b"xy"),
+                await_own_error(self, client.Read, address=0, length=1),
+                await_own_error(self, client.Write, address=NODE - 1, data=b"xy"),
             ):
                 self.assertEqual((error.code(), is_not_applied(error)), (Status.UNAVAILABLE, True), error.details())
             pending = client.start("Write", region="wide", offset=boundary - 1, data=b"_")

@@ -15,6 +15,7 @@ from lib.gateway import Client, GatewayCase, Status, api, is_not_applied
 from lib.grid import Grid
 from lib.python_client import mcomp
 from lib.splitting import MIB, SplittingGrid, parts_of
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or 1)
@@ -524,11 +525,14 @@ class Outcomes(GatewayCase):
                 grid.servers[stopped].kill(signal.SIGCONT)
 
     def test_only_calls_that_changed_nothing_are_reported_as_not_applied(self):
-        for _ in range(3):  # If the machine hangs, a call may fail before it has sent anything.
+        def attempt(_scale):
             with SplittingGrid(nodes=3, segment_size=16 * MIB) as grid:
-                unsent_put, unanswered_put, get, partial_clear = self.fail_calls(grid)
-            if unsent_put[0] == Status.UNAVAILABLE and not unanswered_put[1] and not partial_clear[1]:
-                break
+                unsent_put, unanswered_put, _, partial_clear = results = self.fail_calls(grid)
+            if unsent_put[0] != Status.UNAVAILABLE or unanswered_put[1] or partial_clear[1]:
+                raise Late(f"a call has failed before it sent anything: {results}")
+            return results
+
+        unsent_put, unanswered_put, get, partial_clear = repeat_if_stalled(self, 0.5, attempt)
         self.assertEqual(unsent_put, (Status.UNAVAILABLE, True))
         self.assertTrue(get[1])
         self.assertLessEqual(

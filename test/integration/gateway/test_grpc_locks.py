@@ -218,7 +218,6 @@ class Methods(GatewayCase):
 
     @within(LEASE_S)
     def test_cancelled_calls_leave_the_lock_free(self, lock):
-        """Some are cancelled while they wait, and some just as they win."""
         holder = self.acquire(lock)
         calls = [self.b.start("AcquireLock", lock=lock, wait_ms=LONG_MS) for _ in range(20)]
         wait_for_waiters(self.a, lock, len(calls))
@@ -227,8 +226,10 @@ class Methods(GatewayCase):
         wait_for_waiters(self.a, lock, 0)
         self.assertTrue(self.is_renewed(holder))
 
-        # A stopped gateway finds the grant and the cancellation together, unless the client is slow to send the latter.
-        for patience_s in (0.05, 0.1, 0.2, 0.5, 1, 2):
+    def test_call_that_is_cancelled_as_it_wins_leaves_the_lock_free(self):
+        """A stopped gateway finds the grant and the cancellation together, unless the client is slow to send the latter."""
+
+        def attempt(scale):
             lock = next(names)
             holder = self.b.AcquireLock(lock=lock)
             call = self.a.start("AcquireLock", lock=lock, wait_ms=LONG_MS)
@@ -236,13 +237,14 @@ class Methods(GatewayCase):
             self.grid.servers[0].kill(signal.SIGSTOP)
             try:
                 call.cancel()
-                idle(patience_s)
+                idle(MARGIN_S * scale)
                 self.b.ReleaseLock(lock_token=holder.lock_token)
             finally:
                 self.grid.servers[0].kill(signal.SIGCONT)
-            if self.b.AcquireLock(lock=lock, wait_ms=500).acquired:
-                return
-        self.fail("a cancelled call keeps the lock")
+            if not self.b.AcquireLock(lock=lock, wait_ms=500).acquired:
+                raise Late("a cancelled call keeps the lock")
+
+        repeat_if_stalled(self, MARGIN_S, attempt)
 
     @within(GRACE_S)
     def test_long_poll_returns_before_its_deadline(self, lock):

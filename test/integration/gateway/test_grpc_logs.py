@@ -130,10 +130,14 @@ class Logs(GatewayCase):
 
     def test_a_wait_ends_before_the_deadline(self):
         self.writer.AppendLog(log="deadline", value=ONE)
-        wait_until(
-            lambda: not self.reader.start("ReadLog", log="deadline", after=1, wait_ms=WAIT_MS, timeout=1).exception(),
-            what="an empty response in time",
-        )
+
+        def attempt(scale):
+            poll = self.reader.start("ReadLog", log="deadline", after=1, wait_ms=WAIT_MS, timeout=1.6 * scale)
+            if poll.code() == Status.DEADLINE_EXCEEDED:
+                raise Late("no response before the deadline")
+            self.assertEqual(numbers(poll.result()), [])
+
+        repeat_if_stalled(self, 0.1, attempt)
 
     def test_a_waiting_reader_notices_that_its_log_was_dropped(self):
         self.writer.AppendLog(log="dropped", value=ONE)

@@ -14,7 +14,8 @@ from lib import case
 from lib.gateway import Client, GatewayCase, Status, grpc, is_not_applied
 from lib.grid import Grid, sanitized
 from lib.replicated import HOME, SECOND, ReplicatedGrid
-from lib.snapshots import COLLECT, HEADER_BYTES, SCHEMA, File, directory, late, status
+from lib.snapshots import COLLECT, HEADER_BYTES, SCHEMA, File, directory, is_late, repeat_if_late, status
+from lib.stalls import Late
 from lib.waiting import PATIENCE_S, own_memory_bytes, wait_until
 from lib.wire import STATUS, decode, encode, frame, take_varint
 
@@ -49,27 +50,29 @@ class SeparateDisks(Grid):
 
 
 def take(client, label=None):
-    """Takes a snapshot. Repeats the call if a round or a process misses its time limit on a slow machine."""
+    """Takes a snapshot. Repeats the call if a stall made a round or a process miss its time limit."""
 
     def attempt():
         try:
             return (client.TakeLabeledSnapshot(label=label) if label else client.TakeSnapshot()).snapshot
         except grpc.RpcError as error:
-            if not late(error.details()) and error.code() not in (Status.UNAVAILABLE, Status.UNKNOWN):
-                raise
-            return None
+            if error.code() in (Status.UNAVAILABLE, Status.UNKNOWN):
+                raise Late(error.details()) from error
+            raise
 
-    return wait_until(attempt, what="a snapshot")
+    return repeat_if_late(attempt)
 
 
 def list_page(client, unreachable=(), **fields):
-    """Returns a page of the list. Repeats the call while a slow node counts as unreachable."""
+    """Returns a page of the list. Repeats the call if a stall made a node count as unreachable."""
 
     def attempt():
         page = client.ListSnapshots(**fields)
-        return page if list(page.unreachable_nodes) == list(unreachable) else None
+        if list(page.unreachable_nodes) != list(unreachable):
+            raise Late(f"unreachable nodes: {page.unreachable_nodes}")
+        return page
 
-    return wait_until(attempt, what="the lists of the nodes")
+    return repeat_if_late(attempt)
 
 
 def join(responses):
@@ -463,7 +466,7 @@ class SlowSnapshots(SnapshotCase):
             errors = [call.exception() for call in calls]
             self.assertTrue(
                 any(
-                    late(error.details()) or (error.code() == Status.UNKNOWN and not is_not_applied(error))
+                    is_late(error.details()) or (error.code() == Status.UNKNOWN and not is_not_applied(error))
                     for error in errors
                 ),
                 errors,

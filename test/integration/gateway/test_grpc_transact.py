@@ -11,6 +11,7 @@ import struct
 from lib import case
 from lib.gateway import SERVICE, Client, GatewayCase, Status, api, grpc, is_not_applied
 from lib.grid import Grid
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
 MIB = 1 << 20
@@ -206,11 +207,13 @@ class Transact(SharedGrid):
                 operations=[op("check_bytes", region=region, expected=bytes(8)), op("check_lock", lock_token=token)]
             )
 
-        def commit_with_lock():  # The lease may end on a slow machine.
+        def commit_with_lock(_scale):
             token = self.client.AcquireLock(lock=name, wait_ms=10000).lock_token
-            return token and transact(token).committed and token
+            if not token or not transact(token).committed:
+                raise Late("the lease has ended")
+            return token
 
-        token = wait_until(commit_with_lock)
+        token = repeat_if_stalled(self, 1, commit_with_lock)
         self.client.ReleaseLock(lock_token=token)
         wait_until(lambda: not transact(token).committed)  # A prepared transaction on the lock delays the release.
         self.assert_failed(transact(token), 1, Reason.REASON_LOCK_LOST)

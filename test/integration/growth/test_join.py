@@ -215,17 +215,19 @@ class Joining(unittest.TestCase):
             grid.wait_until_joined(1)
 
     def test_a_snapshot_that_is_being_collected_completes(self):
-        with (
-            Grid(nodes=2, segment_size="4MiB", snapd=True, snapshot='interval = 0  rate_limit = "2MiB"') as grid,
-            Exchange(grid) as client,
-        ):
-            wait_until(lambda: snapshots.begin_collection(grid, client))
-            grid.add_node()
-            grid.kill_snapd(2)
-            answer = client.receive()
-            if not snapshots.late(answer):
+        def attempt():
+            with (
+                Grid(nodes=2, segment_size="4MiB", snapd=True, snapshot='interval = 0  rate_limit = "2MiB"') as grid,
+                Exchange(grid) as client,
+            ):
+                wait_until(lambda: snapshots.begin_collection(grid, client))
+                grid.add_node()
+                grid.kill_snapd(2)
+                answer = snapshots.assert_in_time(client.receive())
                 self.assertEqual(answer["take_snapshot"]["header"]["nodes"], 2)
-            self.assertIn("node 2", snapshots.take(grid)["message"])
+                self.assertIn("node 2", snapshots.take(grid)["message"])
+
+        snapshots.repeat_if_late(attempt)
 
     def test_a_round_or_mark_that_omits_a_node_is_refused(self):
         with Journaled(nodes=2, snapd=True) as grid:

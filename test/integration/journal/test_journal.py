@@ -25,7 +25,7 @@ from lib.journaled import Journaled
 from lib.lock_holder import LockHolder
 from lib.metrics import CONDITIONAL_METRICS
 from lib.pairs import segment_data
-from lib.snapshots import take
+from lib.snapshots import take, take_after_fault
 from lib.stalls import assert_answered, repeat_if_stalled, timing, with_timeout_option
 from lib.waiting import idle, wait_until
 from lib.wire import Closed, Connection, request
@@ -186,7 +186,7 @@ class OtherState(unittest.TestCase):
                 return [text.encode()] * 2
 
             def snapshot() -> str:
-                self.assertEqual(take(grid)["status"], "OK")
+                take_after_fault(grid)  # The slow syncs use up most of a round's time limit.
                 return max(glob.glob(grid.path("snapshots/*.mcsnap")))
 
             first = write("first")

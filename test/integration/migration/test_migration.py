@@ -13,6 +13,7 @@ from lib.grid import Grid
 from lib.names import RELOADED
 from lib.python_client import mcomp
 from lib.snapshots import crc32c, directory, files, take
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, idle, wait_until
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -501,15 +502,17 @@ class Policy(MigrationTestCase):
         self.assertEqual(self.open("dict/d"), part)
 
     def test_a_node_with_raw_data_is_no_target(self):
-        for _ in range(5):  # If node 2 responds late, the small part moves beside the raw data as a last resort.
+        def grow(_scale):
             self.start(size=8 * MIB)
             part = self.create("dict/d")
             for node in (0, 1):
                 self.call(node, "write", address=(node + 1) * self.size - 1, data=b"!")
             self.grid.mcomp("region", "grow", "dict/d", "2MiB")
-            if self.open("dict/d")["address"] // self.size == 2:
-                break
-        self.assertEqual(self.open("dict/d")["address"] // self.size, 2)
+            if self.open("dict/d")["address"] // self.size != 2:
+                raise Late("the part has moved next to the raw data, the last resort if node 2 responds late")
+            return part
+
+        part = repeat_if_stalled(self, 0.5, grow)
         self.fill_node(2, 2 * MIB)
         # more than four times the default length
         refused = self.grid.mcomp("region", "grow", "dict/d", "5MiB", check=False)

@@ -4,8 +4,10 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import os
+import subprocess
 import unittest
 from pathlib import Path
 
@@ -14,7 +16,8 @@ from lib.grid import Grid
 from lib.memory_loss import lose_memory, start_on_new_machine
 from lib.python_client import mcomp
 from lib.replicated import ReplicatedGrid
-from lib.snapshots import directory, take
+from lib.snapshots import directory, repeat_if_late, take
+from lib.stalls import Late
 from lib.waiting import PATIENCE_S, wait_until
 
 K = 1 << 20
@@ -28,6 +31,14 @@ def snapshot(grid: Grid) -> str:
     response = take(grid)
     assert response["status"] == "OK", response
     return os.path.join(directory(grid), response["take_snapshot"]["file"])
+
+
+def restore(grid: Grid, *command: str) -> subprocess.CompletedProcess[bytes]:
+    """Raises Late if the snapshot that follows the restore has failed."""
+    done = grid.mcomp(*command)
+    if b"has not completed" in done.stderr:
+        raise Late(done.stderr.decode())
+    return done
 
 
 def fill(grid: Grid, text: bytes) -> bytes:
@@ -46,10 +57,7 @@ class BeforeNextSnapshot(unittest.TestCase):
             for text, options in (b"first", ()), (b"second", ("--json",)):
                 expected = fill(source, text)
                 command = (*options, "snapshot", "restore", "--yes", snapshot(source))
-                for _ in range(10):  # a snapshot fails if the machine stalls
-                    done = grid.mcomp(*command)
-                    if b"has not completed" not in done.stderr:
-                        break
+                done = repeat_if_late(functools.partial(restore, grid, *command))
                 self.assertEqual(done.stderr, b"")
                 if options:
                     self.assertEqual(json.loads(done.stdout)["nodes"], 2)

@@ -17,8 +17,8 @@ import unittest
 from lib import case
 from lib.grid import Grid, program
 from lib.restorer import Restorer
-from lib.snapshots import FROZEN, Exchange, directory, late, take
-from lib.stalls import assert_answered, with_timeout_option
+from lib.snapshots import FROZEN, Exchange, assert_in_time, directory, repeat_if_late, take
+from lib.stalls import Late, assert_answered, with_timeout_option
 from lib.txn import Session, prepare_on_all, said, write
 from lib.waiting import PATIENCE, wait_for_end, wait_until
 from lib.wire import Connection
@@ -249,12 +249,12 @@ class Others(Running):
                 number = next(numbers) << 8
                 with Restorer(grid, 5) as restorer:
                     answer = leader.call("freeze", round=number, lease_ms=10000, segment_size=K, nodes=1)
-                    if late(answer) or answer["freeze"]["outcome"] != FROZEN:
+                    if assert_in_time(answer)["freeze"]["outcome"] != FROZEN:
                         return False
                     begins = [restorer.begin(0)]
                     answer = leader.call("cut", round=number)
-                    if late(answer) or not answer["cut"]["done"]:
-                        return False  # the lease of ten seconds ran out
+                    if not assert_in_time(answer)["cut"]["done"]:
+                        raise Late("the lease of ten seconds ran out")
                     begins.append(restorer.begin(0))
                     end = leader.call("end", round=number)
                     self.assertEqual(end["status"], "OK", end)
@@ -262,11 +262,9 @@ class Others(Running):
                         self.status(begin, "UNAVAILABLE", "a snapshot is being taken")
                     wait_until(lambda: restorer.begin(0)["status"] == "OK", what="the end of the snapshot")
                     answer = leader.call("freeze", round=next(numbers) << 8, lease_ms=10000, segment_size=K, nodes=1)
-                    if late(answer):
-                        return False
-                    self.status(answer, "FAILED_PRECONDITION", "being restored")
+                    self.status(assert_in_time(answer), "FAILED_PRECONDITION", "being restored")
                     return True
-            wait_until(attempt, what="a snapshot, and a restore after it")
+            wait_until(lambda: repeat_if_late(attempt), what="a snapshot, and a restore after it")
 
     def test_two_at_once(self):
         with Grid(nodes=3, segment_size=K, snapd=True) as grid:

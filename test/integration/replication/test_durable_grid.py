@@ -22,6 +22,7 @@ from lib.durable import DurableGrid
 from lib.grid import Port, program
 from lib.outage import Clients
 from lib.replicated import HOME, PRIMARY, SECOND
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE, idle, wait_until
 from lib.wire import Closed, Connection
 
@@ -73,9 +74,9 @@ class PowerCuts(unittest.TestCase):
             )
 
     def cut_all_with_two_copies(self, grid):
-        """Cuts all power while each node has a backup. A slow machine may cost a node its backup at any time, so this
-        may take several attempts."""
-        while True:
+        """Cuts all power while each node has a backup. A stall may cost a node its backup at any time."""
+
+        def attempt(_scale):
             grid.wait_for_two_copies()
             changes = grid.count_role_changes(*range(grid.nodes))
             grid.wait_for_two_copies()
@@ -83,6 +84,9 @@ class PowerCuts(unittest.TestCase):
             if grid.count_role_changes(*range(grid.nodes)) == changes:
                 return writers
             grid.start_machines(*range(grid.nodes))
+            raise Late("a role has changed")
+
+        return repeat_if_stalled(self, 0.25, attempt)
 
     def test_all_lose_power_and_one_never_returns(self):
         with DurableGrid(longer_ms=2) as grid:
@@ -101,8 +105,8 @@ class PowerCuts(unittest.TestCase):
             grid.assert_journals_match_memory()
 
     def test_clean_stop_of_all_machines_needs_no_particular_disk(self):
-        def stops_in_sync():
-            """A slow machine may deliver the signals too far apart, or cost a node its backup."""
+        def stop_in_sync(_scale):
+            """A stall may deliver the signals too far apart, or cost a node its backup."""
             grid.wait_for_two_copies()
             writers[:] = [Writer(grid, node, MIB) for node in MACHINES]
             wait_until(lambda: all(writer.count >= 10 or not writer.is_alive() for writer in writers), what="writes")
@@ -113,15 +117,14 @@ class PowerCuts(unittest.TestCase):
             for writer in writers:
                 writer.join()
             grid.cut_power(*MACHINES)
-            if all("both stay in sync" in process.log() for process in processes):
-                return True
-            grid.start_machines(*MACHINES)
-            return False
+            if not all("both stay in sync" in process.log() for process in processes):
+                grid.start_machines(*MACHINES)
+                raise Late("a node did not stop in sync")
 
         with DurableGrid() as grid:
             writers = []
             for machine in MACHINES[: case.scale(3, least=1)]:
-                wait_until(stops_in_sync, what="a shutdown that removes no process")
+                repeat_if_stalled(self, 0.25, stop_in_sync)
                 grid.lose_disk(machine)
                 grid.start_machines(*MACHINES)
                 self.assert_nothing_is_lost(grid, writers)

@@ -18,6 +18,7 @@ from lib.grid import Port
 from lib.lock_holder import LockHolder
 from lib.pairs import segment_data
 from lib.replicated import HOME, PRIMARY, SECOND
+from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import idle, wait_for_end, wait_until
 from lib.wire import Closed, Connection
 
@@ -233,7 +234,8 @@ class FailingDisks(unittest.TestCase):
             wait_until(lambda: grid.status(0, HOME).get("disks") == 2, what="node 0 to have its data on two disks")
 
     def test_stall_of_both_disks_removes_neither(self) -> None:
-        def keeps_both_copies() -> bool:  # a busy machine may remove a backup for other reasons, so this is repeated
+        def attempt(_scale: int) -> None:
+            grid.wait_for_two_copies()
             wait_until(lambda: grid.primary(0) == HOME)
             changes = grid.count_role_changes(0, 1)
             with Connection(grid.port(0)) as writer:
@@ -241,10 +243,11 @@ class FailingDisks(unittest.TestCase):
                     writer.send("write", address=100, data=b"first")
                     idle(4)
                     has_two = grid.status(0, HOME).get("copies") == 2 and grid.count_role_changes(0, 1) == changes
-                return has_two and writer.receive()["status"] == "OK"
+                if not has_two or writer.receive()["status"] != "OK":  # A stall of the machine also changes roles.
+                    raise Late("a process was removed")
 
         with DurableGrid() as grid:
-            wait_until(keeps_both_copies, what="a stall that removes no process")
+            repeat_if_stalled(self, 0.25, attempt)
 
     def test_primary_that_resigns_keeps_the_node_if_its_partner_dies(self) -> None:
         """The council has no majority meanwhile, so the primary must also not resign again and again."""

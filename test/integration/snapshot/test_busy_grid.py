@@ -16,7 +16,7 @@ from lib.durable import DurableGrid
 from lib.grid import Grid
 from lib.python_client import mcomp
 from lib.replicated import HOME
-from lib.snapshots import late, status
+from lib.snapshots import assert_in_time, status
 from lib.stalls import Late, assert_answered, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -64,17 +64,15 @@ class OneCopy(unittest.TestCase):
             *("bench", "--op", operation, "--connections", 2, "--depth", 256, "--seconds", 1, "--span", DATA_BYTES)
         )
 
-    def try_snapshot(self):
-        """Returns False if a process missed a time limit of the round."""
+    def take_snapshot(self):
+        """Raises Late if a process missed a time limit of the round."""
         try:
             self.client.take_snapshot(timeout=PATIENCE_S)
         except mcomp.Error as error:
             if "could not be slowed" in str(error):  # The capture has stalled for a second.
                 raise Late(str(error)) from error
-            if not late(str(error)):
-                raise
-            return False
-        return True
+            assert_in_time(str(error))
+            raise
 
     def assert_snapshots_succeed(self, work):
         """Repeats `work` meanwhile."""
@@ -94,7 +92,7 @@ class OneCopy(unittest.TestCase):
                 end.callback(stop.set)
                 writer = pool.submit(repeat_work, stop)
                 for _ in range(ROUNDS):
-                    wait_until(self.try_snapshot, what="a round that keeps its time limits")
+                    self.take_snapshot()
                     if self.count_takeovers() != takeovers:
                         raise Late("a role was lost")
                     paced += status(self.grid)["paced_ns"] > 0

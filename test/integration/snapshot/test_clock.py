@@ -14,7 +14,8 @@ import unittest
 from lib import case
 from lib.clock import DAY_NS, HOUR_NS, ClockGrid
 from lib.grid import SHARED_MEMORY
-from lib.snapshots import FROZEN, Exchange, directory, files, late, status, take
+from lib.snapshots import FROZEN, Exchange, assert_in_time, directory, files, repeat_if_late, status, take
+from lib.stalls import Late
 from lib.waiting import PATIENCE_S, wait_until
 from lib.wire import Closed, Connection
 
@@ -92,14 +93,16 @@ class Clock(unittest.TestCase):
 
     def test_a_lease_does_not_run_out_by_the_clock(self):
         with ClockGrid(nodes=1, segment_size=K, snapd=True) as grid, Connection(grid.port()) as connection:
-            for attempt in range(1, 100):
+            rounds = itertools.count(1)
+
+            def attempt():
                 grid.set_clock(0)
                 begin = time.monotonic()
                 with Exchange(grid) as leader:
-                    number = attempt << 8
+                    number = next(rounds) << 8
                     answer = leader.call("freeze", round=number, lease_ms=LEASE_MS, segment_size=K, nodes=1)
-                    if late(answer) or answer["freeze"]["outcome"] != FROZEN:
-                        continue  # so soon after the one before
+                    if assert_in_time(answer)["freeze"]["outcome"] != FROZEN:
+                        return False  # so soon after the one before
                     held = connection.send("write", address=0, data=b"held")
                     grid.set_clock(DAY_NS)
                     reads = connection.send("read", address=0, length=4)
@@ -107,13 +110,12 @@ class Clock(unittest.TestCase):
                     answer = leader.call("cut", round=number)
                     answers.append(connection.receive()["id"])
                     leader.call("end", round=number)
-                if late(answer):
-                    continue  # the server did not answer in time
-                if answer["cut"]["done"]:
+                if assert_in_time(answer)["cut"]["done"]:
                     self.assertEqual(answers, [reads, held], "readers are not held")
-                    return
+                    return True
                 self.assertGreaterEqual(time.monotonic() - begin, LEASE_MS / 1000, "the lease ran out before its time")
-            self.fail("this machine is too slow for a lease of ten seconds")
+                raise Late("the lease of ten seconds ran out")
+            wait_until(lambda: repeat_if_late(attempt), what="a cut within the lease")
 
     def test_a_lease_runs_out_though_the_clock_goes_back(self):
         with ClockGrid(nodes=1, segment_size=K, snapd=True) as grid, Connection(grid.port()) as connection, Exchange(grid) as leader:
@@ -123,16 +125,14 @@ class Clock(unittest.TestCase):
                 number = next(rounds) << 8
                 grid.set_clock(0)
                 answer = leader.call("freeze", round=number, lease_ms=300, segment_size=K, nodes=1)
-                if late(answer) or answer["freeze"]["outcome"] != FROZEN:
+                if assert_in_time(answer)["freeze"]["outcome"] != FROZEN:
                     return False
                 grid.set_clock(-DAY_NS)
                 self.assertEqual(connection.call("write", address=0, data=b"let go")["status"], "OK")
                 answer = leader.call("cut", round=number)
-                if late(answer):
-                    return False
-                self.assertFalse(answer["cut"]["done"])
+                self.assertFalse(assert_in_time(answer)["cut"]["done"])
                 return True
-            wait_until(frozen_and_let_go, what="a lease that runs out")
+            wait_until(lambda: repeat_if_late(frozen_and_let_go), what="a lease that runs out")
 
     def test_a_certificate_that_ends_in_the_middle_of_a_request(self):
         """The client is cut off before it has its answer. One that has nothing under way is just closed."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from lib import case, network
 from lib.control import CgroupsUnavailable, MemoryGroup
 from lib.grid import PROGRAMS, SHARED_MEMORY, program, random_digits
-from lib.snapshots import late
+from lib.snapshots import assert_in_time, repeat_if_late
 from lib.waiting import PATIENCE, idle, wait_until
 
 PROGRAMS["scatter"] = "test/integration/scatter"
@@ -99,10 +99,11 @@ class Footprint(unittest.TestCase):
 
         def attempt() -> str:
             done = self.mcomp("--json", "snapshot", "now", check=False)
-            self.assertTrue(done.returncode == 0 or late(done.stdout + done.stderr), done.stdout + done.stderr)
-            return "" if done.returncode else done.stdout
+            if done.returncode:
+                self.fail(assert_in_time(done.stdout + done.stderr))
+            return done.stdout
 
-        header = json.loads(wait_until(attempt, what="a snapshot"))["header"]
+        header = json.loads(repeat_if_late(attempt))["header"]
         seconds, preserved_mib = int(header["duration_ns"]) / 1e9, int(header["pages_preserved"]) // 256
         print(f"{label}: {seconds:.1f} s, {preserved_mib} MiB preserved; {self.measure_writes()}", flush=True)
         self.assertGreaterEqual(int(header["pages_stored"]), DATA_BYTES // 4096)

@@ -15,21 +15,20 @@ from lib import case
 from lib.grid import Grid
 from lib.python_client import mcomp
 from lib.replicated import HOME, ReplicatedGrid
-from lib.snapshots import Exchange, directory, files, late, status
+from lib.snapshots import Exchange, assert_in_time, directory, files, repeat_if_late, status
 from lib.waiting import PATIENCE_S, wait_until
 
 LABELS_PER_USER = 32
 
 
 def call(grid, op, node=0, who=None, **fields):
-    """Returns the response. Repeats the request while a round or a node misses a time limit on a slow machine."""
+    """Returns the response. Repeats the request if a stall made a round or a node miss a time limit."""
 
     def attempt():
         with Exchange(grid, node, who=who) as exchange:
-            answer = exchange.call(op, **fields)
-        return None if late(answer) else answer
+            return assert_in_time(exchange.call(op, **fields))
 
-    return wait_until(attempt, what="a response")
+    return repeat_if_late(attempt)
 
 
 def take(grid, label=None, who=None):
@@ -252,7 +251,7 @@ class Clients(unittest.TestCase):
                 await grid.delete_label("python")
 
         array[:] = 1
-        taken = retry_if_late(lambda: self.grid.take_snapshot(label="python"))
+        taken = repeat_if_late(lambda: self.grid.take_snapshot(label="python"))
         array[:] = 2
         self.assertEqual([file.name for file in self.grid.snapshots() if file.labels == ("python",)], [taken.name])
         self.assertEqual(self.grid.snapshot_array("python", "array").tolist(), [1, 1, 1])
@@ -262,20 +261,11 @@ class Clients(unittest.TestCase):
             self.assertRaisesRegex(mcomp.InvalidArgument, "both a local file", self.grid.restore_snapshot, "python")
         self.grid.restore_snapshot("python")
         self.assertEqual(array.tolist(), [1, 1, 1])
-        retry_if_late(lambda: asyncio.run(use_asyncio()))
+        repeat_if_late(lambda: asyncio.run(use_asyncio()))
         self.assertEqual(array.tolist(), [1, 1, 1])
         self.assertRaises(mcomp.NotFound, self.grid.resolve_label, "python")
         self.assertRaises(mcomp.NotFound, self.grid.delete_label, "python")
         self.assertRaises(mcomp.InvalidArgument, self.grid.take_snapshot, label="")
-
-
-def retry_if_late(function):
-    while True:
-        try:
-            return function()
-        except mcomp.Error as error:
-            if not late(str(error)):
-                raise
 
 
 if __name__ == "__main__":

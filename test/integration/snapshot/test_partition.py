@@ -8,7 +8,7 @@ import unittest
 
 from faults.bank import bank
 from lib import case, network
-from lib.snapshots import Exchange, File, begin_collection, directory, files, late, status, take
+from lib.snapshots import Exchange, File, assert_in_time, begin_collection, directory, files, repeat_if_late, status, take, take_after_fault
 from lib.waiting import wait_until
 from lib.wire import Connection
 
@@ -61,7 +61,7 @@ class Partition(unittest.TestCase):
             self.assertEqual(files(directory(grid)), before, "earlier files stay, and nothing is added")
             grid.network.plug(0)
             wait_until(lambda: self.leaders(grid) == [0, 0, 0], what="one leader again")
-            self.assert_file(grid, wait_until(lambda: [answer for answer in [take(grid)] if answer["status"] == "OK"], what="a round")[0], image)
+            self.assert_file(grid, take_after_fault(grid), image)
             wait_until(lambda: "op=yield" in grid.snapds[1].log(), what="op=yield")
             self.assertNotIn("op=takeover", grid.snapds[0].log())
             for name in files(directory(grid))[0]:
@@ -82,13 +82,13 @@ class Partition(unittest.TestCase):
                     answer = exchange.receive()
                     grid.network.plug(0)
                 if answer["status"] == "OK" or "node 1: " not in answer["message"]:
-                    self.assertTrue(answer["status"] == "OK" or late(answer), answer)
-                    return False  # it was through before, or node 0 was late itself
+                    self.assertEqual(assert_in_time(answer)["status"], "OK", answer)
+                    return False  # it was through before
                 self.assertEqual(answer["status"], "UNAVAILABLE", answer)
                 self.assertEqual(files(directory(grid)), (complete, []))
                 return True
-            wait_until(attempt, what="a leader cut off within a round")
-            self.assert_file(grid, wait_until(lambda: [answer for answer in [take(grid)] if answer["status"] == "OK"], what="a round")[0], image)
+            wait_until(lambda: repeat_if_late(attempt), what="a leader cut off within a round")
+            self.assert_file(grid, take_after_fault(grid), image)
 
     def test_two_leaders_at_work(self):
         """Nobody reaches node 0, which reaches everybody: it goes on to lead, and so does node 1, whose rounds take writers and nodes from those of node 0.

@@ -15,8 +15,9 @@ import unittest
 
 from lib import case
 from lib.grid import Grid, program, sanitized
-from lib.snapshots import (BUSY, COLLECT, FROZEN, IDLE, OLD, SCHEMA, ZSTD, Exchange, File, begin_collection, directory, encode_chunk, files, late, status,
-                           take, take_on)
+from lib.snapshots import (BUSY, COLLECT, FROZEN, IDLE, OLD, SCHEMA, ZSTD, Exchange, File, assert_in_time, begin_collection, directory, encode_chunk, files,
+                           repeat_if_late, status, take, take_after_fault, take_on)
+from lib.stalls import Late
 from lib.waiting import PATIENCE_S, idle, own_memory_bytes, wait_until
 from lib.wire import Closed, Connection, decode, encode, frame, take_varint, varint
 
@@ -154,9 +155,7 @@ class Rounds(unittest.TestCase):
                     second.send("take_snapshot")
                     third.send("take_snapshot")
                     seen = status(grid)  # when all had asked
-                    answers = [exchange.receive() for exchange in (first, second, third)]
-                if any(late(answer) for answer in answers):
-                    return False
+                    answers = [assert_in_time(exchange.receive()) for exchange in (first, second, third)]
                 rounds = [answer["take_snapshot"]["header"]["round"] for answer in answers]
                 self.assertLess(rounds[0], rounds[1])
                 for answer in answers[1:]:
@@ -167,7 +166,8 @@ class Rounds(unittest.TestCase):
                 self.assertEqual(status(grid)["rounds_done"], before + 2)
                 return True
             words = itertools.count()
-            wait_until(lambda: attempt(b"acknowledged before the second request, %d" % next(words)), what="two requests within a round")
+            wait_until(lambda: repeat_if_late(lambda: attempt(b"acknowledged before the second request, %d" % next(words))),
+                       what="two requests within a round")
 
     def test_progress_is_shown(self):
         with Grid(nodes=2, segment_size=4 * MIB, snapd=True, snapshot=SLOW_SNAPSHOT) as grid:
@@ -177,8 +177,8 @@ class Rounds(unittest.TestCase):
                         return False
                     seen = wait_until(lambda: [state for state in [status(grid)] if state["phase"] != COLLECT or min(state["node_bytes"]) > 0],
                                       what="a part of each node")[0]
-                    answer = exchange.receive()
-                if seen["phase"] != COLLECT or max(seen["node_bytes"]) == 4 * MIB or late(answer):
+                    answer = assert_in_time(exchange.receive())
+                if seen["phase"] != COLLECT or max(seen["node_bytes"]) == 4 * MIB:
                     return False
                 self.assertEqual(answer["status"], "OK", answer["message"])
                 self.assertEqual(len(seen["node_bytes"]), 2)
@@ -187,7 +187,7 @@ class Rounds(unittest.TestCase):
                 after = status(grid)
                 self.assertEqual((after["phase"], after["round"], after["node_bytes"]), (IDLE, seen["round"], []))
                 return True
-            wait_until(attempt, what="a round that is seen half done")
+            wait_until(lambda: repeat_if_late(attempt), what="a round that is seen half done")
 
     def test_a_long_capture_that_goes_on_gives_way_to_nobody(self):
         # Eight seconds: longer than a capture may stand still before another leader may take over.
@@ -202,13 +202,13 @@ class Rounds(unittest.TestCase):
                     if state["phase"] != COLLECT:
                         return False
                     answer = rival.call("freeze", round=state["round"] + (9 << 8) + 1, lease_ms=500, segment_size=8 * MIB, nodes=1)
-                    taken = exchange.receive()
-                if late(answer) or late(taken) or answer["freeze"]["outcome"] != BUSY:
+                    taken = assert_in_time(exchange.receive())
+                if assert_in_time(answer)["freeze"]["outcome"] != BUSY:
                     return False  # the capture did stand still, or was over
                 self.assertEqual(answer["freeze"], {"outcome": BUSY, "max_round": state["round"], "node_count": 0, "stamp_token": 0})
                 self.assertEqual((taken["status"], taken["take_snapshot"]["header"]["round"]), ("OK", state["round"]), taken["message"])
                 return status(grid)["rounds_failed"] == failed
-            wait_until(attempt, what="a long capture, and a rival that is refused")
+            wait_until(lambda: repeat_if_late(attempt), what="a long capture, and a rival that is refused")
 
     def test_writers_go_on_and_the_file_does_not_see_them(self):
         with Grid(nodes=2, segment_size=4 * MIB, snapd=True, snapshot=BUSY_SNAPSHOT + " rate_limit = 4MiB") as grid:
@@ -220,13 +220,11 @@ class Rounds(unittest.TestCase):
                     for page in range(1023, 0, -1):
                         left.call("write", address=page * 4096 + 77, data=b"new" * 100)
                         right.call("write", address=4 * MIB + page * 4096 + 77, data=b"new" * 100)
-                    answer = exchange.receive()
-                if late(answer):
-                    return False
+                    answer = assert_in_time(exchange.receive())
                 self.assertEqual(answer["status"], "OK", answer["message"])
                 self.assertEqual(File(os.path.join(directory(grid), answer["take_snapshot"]["file"])).image(), image)
                 return answer["take_snapshot"]["header"]["pages_preserved"] > 0
-            wait_until(attempt, what="a snapshot with pages that were preserved")
+            wait_until(lambda: repeat_if_late(attempt), what="a snapshot with pages that were preserved")
 
     def test_memory_is_bounded(self):
         if sanitized():
@@ -331,7 +329,7 @@ class Failures(unittest.TestCase):
             with Connection(grid.port(0)) as connection:
                 self.assertEqual(connection.call("write", address=0, data=b"x")["status"], "OK")
             grid.snapds[1].kill(signal.SIGCONT)
-            self.assertEqual(take(grid)["status"], "OK")
+            take_after_fault(grid)
 
     def test_disk_full(self):
         if subprocess.run(["unshare", "-m", "true"], capture_output=True, check=False).returncode != 0:
@@ -410,13 +408,13 @@ class Failures(unittest.TestCase):
                 temporary = files(directory(grid))[1]
                 self.assertEqual(grid.kill_snapd(who, signal.SIGTERM), 0)
                 answer = exchange.receive()
-                if answer["status"] == "OK" or late(answer):
+                if assert_in_time(answer)["status"] == "OK":
                     return False  # the round was through before
                 self.assertEqual((answer["status"], len(temporary)), ("UNAVAILABLE", 1), answer["message"])
                 self.assertEqual(files(directory(grid)), ([], []))
                 return True
         for who in (0, 1):
-            wait_until(lambda node=who: attempt(node), what="the end within a round")
+            wait_until(lambda node=who: repeat_if_late(lambda: attempt(node)), what="the end within a round")
 
     def test_what_a_crash_left_is_swept(self):
         with Grid(nodes=1, segment_size=8 * MIB, snapd=True, snapshot=SLOW_SNAPSHOT) as grid:
@@ -604,30 +602,31 @@ class Requests(unittest.TestCase):
 
     def test_a_leader_that_goes_away_leaves_writers_free(self):
         with Grid(nodes=1, segment_size=K, snapd=True) as grid, Connection(grid.port()) as connection:
-            def freeze(number, lease_ms):
-                answer = leader.call("freeze", round=number, lease_ms=lease_ms, segment_size=K, nodes=1)
-                return None if late(answer) else answer["freeze"]
+            def freeze(leader, number, lease_ms):
+                return assert_in_time(leader.call("freeze", round=number, lease_ms=lease_ms, segment_size=K, nodes=1))["freeze"]
 
-            numbers = itertools.count(7)
-            while True:
+            def attempt():
                 number = next(numbers) << 8
                 before = grid.servers[0].log().count("op=lease")
                 with Exchange(grid) as leader:
-                    answer = freeze(number, 10000)
-                    if not answer or answer["outcome"] == BUSY:
-                        continue
+                    answer = freeze(leader, number, 10000)
+                    if answer["outcome"] == BUSY:
+                        return None
                     self.assertNotEqual(answer.pop("stamp_token"), 0)
                     self.assertEqual(answer, {"outcome": FROZEN, "max_round": number, "node_count": 0})
                     held = connection.send("write", address=0, data=b"held")
                     reads = connection.send("read", address=0, length=4)
                     answered = [connection.receive()["id"]]
                 answered.append(connection.receive()["id"])
-                self.assertEqual(set(answered), {reads, held})
-                if grid.servers[0].log().count("op=lease") == before:
-                    break  # it was not because the lease of ten seconds ran out
-            self.assertEqual(answered, [reads, held], "readers are not held")
+                if grid.servers[0].log().count("op=lease") != before:
+                    raise Late("the lease of ten seconds ran out")
+                self.assertEqual(answered, [reads, held], "readers are not held")
+                return number
+
+            numbers = itertools.count(7)
+            number = wait_until(lambda: repeat_if_late(attempt), what="a freeze")
             with Exchange(grid) as leader:
-                answer = wait_until(lambda: freeze(number, 500), what="an answer of the server")
+                answer = repeat_if_late(lambda: freeze(leader, number, 500))
                 self.assertEqual(answer, {"outcome": OLD, "max_round": number, "node_count": 0, "stamp_token": 0})
             self.assertGreater(snapshot_of(self, grid).header["round"], number)
 

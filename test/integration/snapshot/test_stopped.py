@@ -9,7 +9,8 @@ import unittest
 
 from lib import case
 from lib.grid import Grid
-from lib.snapshots import FROZEN, Exchange, File, begin_collection, directory, files, late, status, take
+from lib.snapshots import (FROZEN, Exchange, File, assert_in_time, begin_collection, directory, files, is_late, repeat_if_late, status, take_after_fault,
+                           take_once)
 from lib.waiting import wait_until
 from lib.wire import Connection
 
@@ -38,10 +39,9 @@ class Stopped(unittest.TestCase):
     def fails_on(self, node):
         """A round fails, and says that this node is why. On a slow machine another may have been late before."""
         def attempt():
-            with Exchange(self.grid) as exchange:
-                answer = exchange.call("take_snapshot")
+            answer = take_once(self.grid)
             self.assertNotEqual(answer["status"], "OK", answer)
-            self.assertTrue(late(answer), answer["message"])
+            self.assertTrue(is_late(answer), answer["message"])
             self.assertEqual(status(self.grid)["last_error"], answer["message"])
             return answer["status"] == "UNAVAILABLE" and answer["message"].startswith(f"node {node}: ")
         wait_until(attempt, what=f"a round that fails for node {node}")
@@ -50,7 +50,7 @@ class Stopped(unittest.TestCase):
         wait_until(lambda: begin_collection(self.grid, exchange), what="a round that collects")
 
     def works_again(self):
-        answer = wait_until(lambda: [answer for answer in [take(self.grid)] if answer["status"] == "OK"], what="a round with all nodes")[0]
+        answer = take_after_fault(self.grid)
         file = File(os.path.join(directory(self.grid), answer["take_snapshot"]["file"]))
         self.assertEqual(file.image(), bytes(self.image))
 
@@ -96,16 +96,14 @@ class Stopped(unittest.TestCase):
         def frozen_and_let_go():
             number = next(numbers) << 8 | 1
             answer = leader.call("freeze", round=number, lease_ms=500, segment_size=K, nodes=3)
-            if late(answer) or answer["freeze"]["outcome"] != FROZEN:
+            if assert_in_time(answer)["freeze"]["outcome"] != FROZEN:
                 return False
             self.write(1, b"after the lease")  # the leader says nothing more
             answer = leader.call("cut", round=number)
-            if late(answer):
-                return False
-            self.assertFalse(answer["cut"]["done"])
+            self.assertFalse(assert_in_time(answer)["cut"]["done"])
             return True
         with Exchange(self.grid, 1) as leader:
-            wait_until(frozen_and_let_go, what="a lease that runs out")
+            wait_until(lambda: repeat_if_late(frozen_and_let_go), what="a lease that runs out")
         with Exchange(self.grid) as exchange:
             self.begin_collection(exchange)
             self.stop(self.grid.snapds[0])
@@ -114,7 +112,7 @@ class Stopped(unittest.TestCase):
                 self.write(node, b"goes on")
             self.grid.snapds[0].kill(signal.SIGCONT)
             answer = exchange.receive()
-        if not late(answer):  # the captures wait for seconds
+        if not is_late(answer):  # the captures wait for seconds
             self.assertEqual(answer["status"], "OK", answer["message"])
             self.assertEqual(File(os.path.join(directory(self.grid), answer["take_snapshot"]["file"])).image(), before)
         self.works_again()

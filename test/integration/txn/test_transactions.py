@@ -10,7 +10,8 @@ import unittest
 
 from lib import case
 from lib.grid import Grid
-from lib.snapshots import FROZEN, Exchange, late
+from lib.snapshots import FROZEN, Exchange, assert_in_time, repeat_if_late
+from lib.stalls import Late
 from lib.txn import Session, add, compare, read, said, word, write
 from lib.waiting import wait_until
 from lib.wire import Closed, Connection, request
@@ -749,9 +750,7 @@ class Frozen(unittest.TestCase):
     def freeze(self, leader, number):
         """Freeze node 0 for a round; True when it says so."""
         answer = leader.call("freeze", round=number, lease_ms=self.LEASE_MS, segment_size=K, nodes=2)
-        if late(answer):
-            return False
-        self.assertEqual(answer["status"], "OK", answer)
+        self.assertEqual(assert_in_time(answer)["status"], "OK", answer)
         return answer["freeze"]["outcome"] == FROZEN
 
     def while_frozen(self, one, first, second):
@@ -767,7 +766,7 @@ class Frozen(unittest.TestCase):
         yield said(first.execute(4, adds=[add(0, 1)])), "ABORTED FORCED"
 
     def attempt(self, grid, number):
-        """One round. False when the machine was so slow that the lease ran out, or the first participant lost its patience with the second."""
+        """One round. Returns False if the node refuses to freeze so soon after the last one."""
         leases = grid.servers[0].log().count("op=lease")
         with Connection(grid.port(0)) as one, Connection(grid.port(1)) as two, Exchange(grid, 0) as leader:
             first, second = Session(one), Session(two)
@@ -775,14 +774,16 @@ class Frozen(unittest.TestCase):
             ids = [(0, first.id(1)), (1, second.id(1))]
             self.assertEqual(said(first.prepare(1, ids, adds=[add(0, 1)])), "PREPARED")
             voted = said(second.prepare(1, ids, adds=[add(K, 1)])) in ("PREPARED", "COMMITTED")
-            if not self.freeze(leader, number) or not voted:  # answered when the participants have agreed without their client
+            if not self.freeze(leader, number):  # answered when the participants have agreed without their client
                 return False
+            if not voted:
+                raise Late("the first participant did not wait for the second")
             now, checks = value_at(one, 0), list(self.while_frozen(one, first, second))
             one.send("execute", id=first.id(5), items={"adds": [add(0, 1)]})
             leader.send("unfreeze", round=number)
             self.assertEqual(said(one.receive()), "COMMITTED")
             if grid.servers[0].log().count("op=lease") != leases:
-                return False
+                raise Late("the lease ran out")
             self.assertEqual(now, before + 1)
             for answer, wanted in checks:
                 self.assertEqual(answer, wanted)
@@ -792,9 +793,8 @@ class Frozen(unittest.TestCase):
 
     def test_freeze(self):
         with Grid(nodes=2, snapd=True) as grid:
-            for number in itertools.count(1):
-                if self.attempt(grid, number << 8):
-                    break
+            numbers = itertools.count(1)
+            wait_until(lambda: repeat_if_late(lambda: self.attempt(grid, next(numbers) << 8)), what="a freeze")
 
 
 if __name__ == "__main__":

@@ -20,7 +20,8 @@ import cluster as containers
 from cluster import GIB, TOP, K, docker, power_off
 from engine import INSIDE, run
 from lib.grid import Port, random_digits
-from lib.snapshots import late
+from lib.snapshots import is_late
+from lib.stalls import ATTEMPTS_MAX, report_repeat
 from lib.waiting import PATIENCE, PATIENCE_S, wait_until
 
 CLIENT = os.path.join(TOP, "clients", "python")
@@ -139,9 +140,13 @@ class Project:
         return json.loads(self.run_client("status", "--json").stdout)
 
     def take_snapshot(self) -> None:
-        """Requests a snapshot until a round meets its time limits."""
+        """Repeats a late round without measuring stalls, because containers are not this process's descendants."""
         command = ("docker", "exec", self.container("node-0"), "mcomp", "--timeout", PATIENCE, "snapshot", "now")
-        done = wait_until(lambda: not late((result := run(*command, check=False)).stdout) and result, what="a snapshot")
+        done = run(*command, check=False)
+        for _ in range(ATTEMPTS_MAX - 1):
+            if is_late(done.stdout):
+                report_repeat(f"a snapshot in containers: {done.stdout}")
+                done = run(*command, check=False)
         assert done.returncode == 0, done.stdout
 
     def wait_until_healthy(self) -> None:

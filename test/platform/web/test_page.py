@@ -20,7 +20,8 @@ from lib.journaled import Journaled
 from lib.names import NamesGrid
 from lib.page import BODY, TEXT, PageCase
 from lib.python_client import mcomp
-from lib.snapshots import late, take
+from lib.snapshots import is_late, repeat_if_late, take
+from lib.stalls import Late
 from lib.waiting import PATIENCE_S, idle, wait_until
 from lib.web import Web
 
@@ -332,15 +333,16 @@ class Page(PageCase):
     def click_for_snapshot(self, page: browser.Browser, button: str, status: str) -> None:
         """Clicks a button that takes a snapshot, and again if `status` reports a late round. Both are selectors."""
 
-        def is_in_time() -> bool:
+        def attempt() -> None:
             page.run(f"document.querySelector({button!r}).click()")
             page.wait(f"!document.querySelector({button!r})?.disabled", "the end of the action")
-            if not late(page.run(f"document.querySelector({status!r})?.textContent ?? ''")):
-                return True
+            text = page.run(f"document.querySelector({status!r})?.textContent ?? ''")
+            if not is_late(text):
+                return
             page.errors = [one for one in page.errors if not one.get("entry", {}).get("url", "").endswith("/snapshot")]
-            return False
+            raise Late(text)
 
-        wait_until(is_in_time, what="a snapshot round within its time limits")
+        repeat_if_late(attempt)
 
     def test_two_moments_are_compared(self):
         for name in ("busy", "cleared"):
