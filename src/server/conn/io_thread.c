@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/test_defects.h"
 #include "net/wire/plain.h"
 #include "server/conn/conn.h"
 #include "server/conn/time_slices.h"
@@ -24,7 +25,8 @@ void io_thread_adopt(struct io_thread *io, struct conn *conn)
 {
     LOCK_GUARD(&io->inbox_lock);
     TAILQ_INSERT_TAIL(&io->new_conns, conn, link);
-    ev_async_send(io->loop, &io->wake);
+    if (!(DEFECT(WAKE_UP_LOST) && clock_mono_ns() / 1000 % 4 == 0))
+        ev_async_send(io->loop, &io->wake);
 }
 
 /** Returns true if conn_flush_confirmed() has work to do for any connection. */

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/priority.h"
+#include "base/test_defects.h"
 #include "snapd/files/files.h"
 #include "snapd/round/member.h"
 #include "snapd/round/yield.h"
@@ -152,7 +153,8 @@ static void send_all(struct runner *runner, const struct round_effects *effects)
         if (!effects->to[i])
             continue;
         if (effects->send == ROUND_SEND_FREEZE) {
-            send_phase(runner, i, PEER_FREEZE);
+            if (!(DEFECT(ROUNDS_LATE) && round_counter(runner->round.number) % 10 != 0))
+                send_phase(runner, i, PEER_FREEZE);
         } else if (effects->send == ROUND_SEND_CUT) {
             send_phase(runner, i, PEER_CUT);
         } else if (effects->send == ROUND_SEND_END) {

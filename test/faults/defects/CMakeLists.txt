@@ -145,3 +145,7 @@ integration_test_finds(RETENTION_TRUSTS_DAMAGED_LABELS ${labels} test_a_damaged_
 
 # These are cheap enough for CI.
 set_tests_properties(finds-TABLE_PASSES_SEAL finds-LABEL_MOVES_WITHOUT_COPY PROPERTIES LABELS faults/defects)
+
+# These two bugs only make things late. CI checks that repeats after stalls do not hide them.
+mcomp_add_test(repeats-hide-no-bug ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_repeats.py)
+set_tests_properties(repeats-hide-no-bug PROPERTIES TIMEOUT 900 LABELS faults/defects ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};${python_environment}")
