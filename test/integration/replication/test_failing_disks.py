@@ -3,6 +3,7 @@
 """With two copies and a journal, a disk that fails or hangs costs one copy and no data. Only an operator gives up
 acknowledged writes."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -234,18 +235,23 @@ class FailingDisks(unittest.TestCase):
             wait_until(lambda: grid.status(0, HOME).get("disks") == 2, what="node 0 to have its data on two disks")
 
     def test_stall_of_both_disks_removes_neither(self) -> None:
-        def attempt(_scale: int) -> None:
-            grid.wait_for_two_copies()
-            wait_until(lambda: grid.primary(0) == HOME)
-            changes = grid.count_role_changes(0, 1)
-            with Connection(grid.port(0)) as writer:
-                with grid.disk_fault(0, "stuck"), grid.disk_fault(1, "stuck"), grid.disk_fault(2, "stuck"):
-                    writer.send("write", address=100, data=b"first")
-                    idle(4)
-                    has_two = grid.status(0, HOME).get("copies") == 2 and grid.count_role_changes(0, 1) == changes
-                if not has_two or writer.receive()["status"] != "OK":  # A stall of the machine also changes roles.
-                    raise Late("a process was removed")
+        """Each node gets a write, since only a write shows a primary that its partner's disk hangs too."""
 
+        def attempt(_scale: int) -> None:
+            wait_until(lambda: all(grid.primary(node) == HOME for node in nodes))
+            changes = grid.count_role_changes(*nodes)
+            with contextlib.ExitStack() as stack:
+                writers = [stack.enter_context(Connection(grid.port(node))) for node in nodes]
+                with grid.disk_fault(0, "stuck"), grid.disk_fault(1, "stuck"), grid.disk_fault(2, "stuck"):
+                    for node, writer in enumerate(writers):
+                        writer.send("write", address=node * MIB + 100, data=b"first")
+                    idle(4)
+                    has_two = all(grid.status(node, HOME).get("copies") == 2 for node in nodes)
+                    if not has_two or grid.count_role_changes(*nodes) != changes:
+                        raise Late("a process was removed")  # A stall of the machine also causes that.
+                self.assertEqual([writer.receive()["status"] for writer in writers], ["OK"] * 3)
+
+        nodes = range(3)
         with DurableGrid() as grid:
             repeat_if_stalled(self, 0.25, attempt)
 
