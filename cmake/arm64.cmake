@@ -7,7 +7,8 @@ list(APPEND CMAKE_TRY_COMPILE_PLATFORM_VARIABLES MCOMP_SYSROOT)
 set(CMAKE_SYSROOT ${MCOMP_SYSROOT})
 set(CMAKE_C_COMPILER clang-22) # Debian's cross GCC is too old.
 set(CMAKE_C_COMPILER_TARGET aarch64-linux-gnu)
-set(CMAKE_OBJCOPY aarch64-linux-gnu-objcopy CACHE FILEPATH "")
+set(CMAKE_LINKER /usr/bin/aarch64-linux-gnu-ld CACHE FILEPATH "") # These two create libmcomp.a.
+set(CMAKE_OBJCOPY /usr/bin/aarch64-linux-gnu-objcopy CACHE FILEPATH "")
 set(CMAKE_CROSSCOMPILING_EMULATOR qemu-aarch64 -L ${MCOMP_SYSROOT})
 set(CMAKE_FIND_ROOT_PATH_MODE_PROGRAM NEVER)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
