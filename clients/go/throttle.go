@@ -11,7 +11,7 @@ import "context"
 const (
 	throttleFirst        = 16       // initial size
 	throttleMax          = 256      // largest size
-	throttleGrowthFactor = 1.0 / 32 // a success adds this fraction of the size, up to throttleGrowthMax
+	throttleGrowthFactor = 1.0 / 32 // after the first conflict, a success adds this fraction of the size, up to throttleGrowthMax
 	throttleGrowthMax    = 0.25
 	// After this many conflicts, a transaction retries without a slot. It probably needs the locks of a transaction that is in doubt, and must not hold up
 	// the others.
@@ -79,7 +79,11 @@ func (s *throttleTicket) leave(succeeded bool) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
 	if succeeded && w.waiters.Len() > 0 {
-		w.size = min(throttleMax, w.size+min(throttleGrowthMax, w.size*throttleGrowthFactor))
+		growth := 1.0
+		if w.hadConflict {
+			growth = min(throttleGrowthMax, w.size*throttleGrowthFactor)
+		}
+		w.size = min(throttleMax, w.size+growth)
 	}
 	s.table.leaveLocked(w, succeeded)
 }
@@ -93,6 +97,7 @@ func (s *throttleTicket) recordConflict() bool {
 	s.table.mu.Lock()
 	active := float64(w.active)
 	w.size = max(1, min(w.size, active)-1)
+	w.hadConflict = true
 	isOverfull := active > w.size
 	s.table.mu.Unlock()
 	if s.conflicts++; isOverfull || s.isExempt() {

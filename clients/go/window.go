@@ -63,6 +63,8 @@ type callWindow struct {
 	progress time.Time // when a call last succeeded
 	blocked  int       // number of active calls that wait in `next`
 	next     *callWindow
+
+	hadConflict bool // a transaction in this throttle has met a lock
 }
 
 type windowTable struct {

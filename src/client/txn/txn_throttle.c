@@ -10,10 +10,12 @@
 #include "client/op.h"
 #include "client/txn/txn.h"
 
-/* A success raises the limit by this fraction of it, but by no more than GROWTH_MAX. A conflict lowers it by 1. */
+/* Until the first conflict, a success raises the limit by 1. Then it raises it by this fraction of it, but by no more
+ * than GROWTH_MAX. A conflict lowers it by 1. */
 #define GROWTH_FACTOR (1.0 / 32)
 #define GROWTH_MAX 0.25
-#define LIMIT_MAX 256.0 /* Also the initial limit. More slots would only need more sessions. */
+#define LIMIT_FIRST 16.0 /* Without steps, transactions seldom conflict, and the limit starts at LIMIT_MAX. */
+#define LIMIT_MAX 256.0  /* More slots would only need more sessions. */
 
 /* ---- waking a queue ---- */
 
@@ -59,7 +61,8 @@ static struct txn_throttle *get_throttle(struct txn_throttles *throttles, const 
         SLIST_INSERT_HEAD(&throttles->list, idle, link);
     }
     idle->nodes_hash = nodes_hash;
-    idle->limit = LIMIT_MAX;
+    idle->limit = txn->steps ? LIMIT_FIRST : LIMIT_MAX;
+    idle->had_conflict = false;
     return idle;
 }
 
@@ -134,9 +137,9 @@ bool txn_throttle_record_success(struct txn_throttles *throttles, const struct t
     struct txn_throttle *throttle = ticket->throttle;
     LOCK_GUARD(&throttles->lock);
     const struct txn_ticket *next = TAILQ_FIRST(&throttle->waiters);
-    double growth = throttle->limit * GROWTH_FACTOR;
-    if (next && throttle->limit < LIMIT_MAX)
-        throttle->limit += MIN(growth, GROWTH_MAX);
+    const double growth = throttle->had_conflict ? MIN(throttle->limit * GROWTH_FACTOR, GROWTH_MAX) : 1;
+    if (next)
+        throttle->limit = MIN(throttle->limit + growth, LIMIT_MAX);
     return next && next->queue != ticket->queue;
 }
 
@@ -146,6 +149,7 @@ bool txn_throttle_record_conflict(struct txn_throttles *throttles, const struct 
     LOCK_GUARD(&throttles->lock);
     double used = MIN(throttle->active, throttle->limit);
     throttle->limit = used > 2 ? used - 1 : 1;
+    throttle->had_conflict = true;
     return throttle->active > throttle->limit;
 }
 

@@ -41,6 +41,7 @@ struct txn_throttle {
     uint64_t nodes_hash;
     double limit;              /* Number of slots; at least 1. */
     uint32_t active;           /* Number of granted tickets. */
+    bool had_conflict;         /* A holder has met a lock since the throttle was last idle. */
     _Atomic uint64_t releases; /* Counts the slots that were freed. */
     TAILQ_HEAD(, txn_ticket) waiters;
 };

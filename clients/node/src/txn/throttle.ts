@@ -6,7 +6,9 @@ import {now} from "../base/context.js";
 import {List, type Listed} from "../base/lists.js";
 
 const SIZE_FIRST = 16;
-const GROWTH_FACTOR = 1 / 32; // a success adds this fraction of the size, up to GROWTH_MAX
+const SIZE_MAX = 256;
+// Until the first conflict, a success adds a slot. Then it adds this fraction of the size, up to GROWTH_MAX.
+const GROWTH_FACTOR = 1 / 32;
 const GROWTH_MAX = 0.25;
 // After this many conflicts, a transaction retries without a slot. It probably needs the locks of a transaction that is
 // in doubt, and must not hold up the others.
@@ -16,6 +18,7 @@ const CONFLICTS_MAX = 16;
 export class Throttle {
     size = SIZE_FIRST;
     active = 0;
+    hadConflict = false;
     /** When a transaction last succeeded while others waited. */
     succeededAt = -Infinity;
     readonly waiters = new List<Ticket>();
@@ -65,6 +68,7 @@ export class Ticket implements Listed<Ticket> {
         const {throttle} = this;
         if (!throttle) return;
         throttle.size = Math.max(1, Math.min(throttle.size, throttle.active) - 1);
+        throttle.hadConflict = true;
         this.conflicts++;
         if (this.isExempt || throttle.active > throttle.size) this.leave();
     }
@@ -78,7 +82,8 @@ export class Ticket implements Listed<Ticket> {
         this.throttle = undefined;
         this.isWaiting = false;
         if (succeeded && throttle.waiters.first) {
-            throttle.size += Math.min(GROWTH_MAX, throttle.size * GROWTH_FACTOR);
+            const growth = throttle.hadConflict ? Math.min(GROWTH_MAX, throttle.size * GROWTH_FACTOR) : 1;
+            throttle.size = Math.min(SIZE_MAX, throttle.size + growth);
             throttle.succeededAt = now();
         }
         if (throttle.isGranting) return;

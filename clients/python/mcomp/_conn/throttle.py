@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from .line_locks import LineLockRequest
 
-SIZE_FIRST = 16.0
-GROWTH_FACTOR, GROWTH_MAX = 1 / 32, 0.25  # a success adds this fraction of the size, up to the maximum
+SIZE_FIRST, SIZE_MAX = 16.0, 256.0
+# Until the first conflict, a success adds a slot. Then it adds this fraction of the size, up to GROWTH_MAX.
+GROWTH_FACTOR, GROWTH_MAX = 1 / 32, 0.25
 # After this many conflicts, a transaction retries without a slot. It probably needs the locks of a transaction that is
 # in doubt, and must not hold up the others.
 CONFLICTS_MAX = 16
@@ -28,6 +29,7 @@ class Throttle:
 
     def __init__(self) -> None:
         self.size = SIZE_FIRST
+        self.had_conflict = False
         self.holders: set[LineLockRequest] = set()
         self.waiters: OrderedDict[LineLockRequest, None] = OrderedDict()
         self.succeeded_at = -math.inf  # when a transaction last succeeded while others waited
@@ -44,6 +46,7 @@ class Throttle:
     def record_conflict(self, request: LineLockRequest, may_queue: bool) -> None:
         """Shrinks the throttle. If it is now overfull, the request queues again, in front of the others."""
         self.size = max(1.0, min(self.size, len(self.holders)) - 1)
+        self.had_conflict = True
         if may_queue and len(self.holders) > self.size:
             self.waiters[request] = None
             self.waiters.move_to_end(request, last=False)
@@ -54,7 +57,8 @@ class Throttle:
         self.waiters.pop(request, None)
         self.holders.discard(request)
         if request.succeeded and self.waiters:
-            self.size += min(GROWTH_MAX, self.size * GROWTH_FACTOR)
+            growth = min(GROWTH_MAX, self.size * GROWTH_FACTOR) if self.had_conflict else 1
+            self.size = min(SIZE_MAX, self.size + growth)
             self.succeeded_at = time.monotonic()
         self.grant_waiters()
 

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Tests the throttles of multi-node transactions. */
+#include <jansson.h>
 #include <poll.h>
+#include <string.h>
 
 #include "client/txn/txn_internal.h"
+#include "client/txn/txn_steps.h"
 #include "unit/client/fixture.h"
 
 /** A transaction in a throttle, with an operation supplied by the test. */
@@ -79,23 +82,6 @@ static void conflicts_lower_the_limit_until_the_throttle_is_idle(void **state UN
     }
 }
 
-static void successes_raise_the_limit(void **state UNUSED)
-{
-    struct entry entry[40];
-    int done = 0;
-    enter_and_conflict(&entry[0]);
-    for (int i = 1; i < 40; i++)
-        assert_false(enter(&entry[i]));
-    for (; !entry[done + 1].ticket->is_granted; done++) {
-        assert_false(txn_throttle_record_success(throttles, entry[done].ticket));
-        leave(&entry[done]);
-        assert_true(entry[done + 1].ticket->is_granted);
-    }
-    assert_in_range(done, 16, 32);
-    while (done < 40)
-        leave(&entry[done++]);
-}
-
 static void other_nodes_are_not_held_up(void **state UNUSED)
 {
     struct entry one, two;
@@ -119,13 +105,111 @@ static void another_queue_is_woken(void **state UNUSED)
     leave(&two);
 }
 
+/* ---- throttle.json ---- */
+
+#define PLAY_ENTRIES_MAX 600
+
+/** The transactions of one case, by their numbers. One that has left has no ticket. */
+struct play {
+    struct entry entry[PLAY_ENTRIES_MAX];
+    uint32_t conflicts[PLAY_ENTRIES_MAX];
+    int count;
+};
+
+struct holders {
+    int count, first, last; /* `first` and `last` are -1 if there is no holder */
+};
+
+static struct holders find_holders(const struct play *play)
+{
+    struct holders found = {.first = -1, .last = -1};
+    for (int i = 0; i < play->count; i++) {
+        if (!play->entry[i].ticket || !play->entry[i].ticket->is_granted)
+            continue;
+        if (found.count++ == 0)
+            found.first = i;
+        found.last = i;
+    }
+    return found;
+}
+
+static void enter_with_steps(struct entry *entry, bool is_retry)
+{
+    struct txn_steps steps = {};
+    const struct mcomp_txn txn = {.steps = &steps};
+    entry->op = (struct op){.queue = queue, .deadline_ns = NEVER};
+    entry->ticket = txn_throttle_enter(throttles, &txn, &entry->op, is_retry);
+    assert_non_null(entry->ticket);
+}
+
+/** Calls the throttle as txn_run.c does for the event. */
+static void apply_event(struct play *play, const char *event)
+{
+    if (strcmp(event, "start") == 0) {
+        assert_true(play->count < PLAY_ENTRIES_MAX);
+        enter_with_steps(&play->entry[play->count++], false);
+        return;
+    }
+    const bool is_conflict = strcmp(event, "conflict") == 0;
+    const int number = is_conflict ? find_holders(play).last : find_holders(play).first;
+    struct entry *entry = &play->entry[number];
+    bool must_queue = false;
+    if (is_conflict) {
+        const bool is_exempt = ++play->conflicts[number] == THROTTLE_CONFLICTS_MAX;
+        must_queue = txn_throttle_record_conflict(throttles, entry->ticket) && !is_exempt;
+        if (!must_queue && !is_exempt)
+            return;
+    } else if (strcmp(event, "succeed") == 0) {
+        assert_false(txn_throttle_record_success(throttles, entry->ticket));
+    }
+    leave(entry);
+    entry->ticket = NULL;
+    if (must_queue)
+        enter_with_steps(entry, true);
+}
+
+static void play_case(const json_t *one)
+{
+    struct play *play = calloc(1, sizeof *play);
+    assert_non_null(play);
+    size_t index;
+    json_t *step;
+    json_array_foreach (json_object_get(one, "steps"), index, step) {
+        const char *event;
+        int times, count, last;
+        assert_int_equal(json_unpack(step, "{s:s, s:i, s:i, s:i}", "event", &event, "times", &times, "holders", &count,
+                                     "last", &last),
+                         0);
+        while (times-- > 0)
+            apply_event(play, event);
+        const struct holders found = find_holders(play);
+        if (found.count != count || found.last != last)
+            fail_msg("%s, step %zu: %d holders up to %d", json_string_value(json_object_get(one, "name")), index,
+                     found.count, found.last);
+    }
+    for (int i = 0; i < play->count; i++)
+        if (play->entry[i].ticket)
+            leave(&play->entry[i]);
+    free(play);
+}
+
+static void vectors_hold(void **)
+{
+    json_t *file = json_load_file(THROTTLE_VECTORS, 0, NULL);
+    const json_t *cases = json_object_get(file, "cases");
+    assert_true(json_array_size(cases) > 0);
+    for (size_t i = 0; i < json_array_size(cases); i++)
+        play_case(json_array_get(cases, i));
+    json_decref(file);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(conflicts_lower_the_limit_until_the_throttle_is_idle, setup, teardown),
-        cmocka_unit_test_setup_teardown(successes_raise_the_limit, setup, teardown),
         cmocka_unit_test_setup_teardown(other_nodes_are_not_held_up, setup, teardown),
         cmocka_unit_test_setup_teardown(another_queue_is_woken, setup, teardown),
+        cmocka_unit_test_setup_teardown(vectors_hold, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
