@@ -34,7 +34,7 @@ type helper struct {
 func startHelper(arguments ...string) (*helper, error) {
 	python := os.Getenv("MCOMP_PYTHON")
 	if python == "" {
-		python = "/usr/bin/python3" // the one that has the distribution's libraries
+		python = "python3"
 	}
 	h := &helper{process: exec.Command(python, arguments...)}
 	h.process.Stderr = os.Stderr

@@ -64,11 +64,10 @@ set_property(TEST clients-array_sums-long APPEND PROPERTY LABELS long)
 
 set(python_waits test_array test_interrupts test_pair test_snapshots) # for half of the time, mostly for time-outs: beside the others
 set(python_compute test_array_axes test_array_concurrency test_array_model test_array_offload test_array_tables test_array_writes)
-mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_array_basics test_django test_mapping ${python_waits} ${python_compute})
+mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_array_basics test_django ${python_waits} ${python_compute})
 mcomp_client_test(python-compute python ${MCOMP_PYTHON} tests ${python_compute})
 mcomp_client_test(python-arrays python ${MCOMP_PYTHON} tests test_array_basics)
-# Debian 12 has the oldest Python and NumPy that the client supports, and a package with CPython's own tests.
-mcomp_client_test(python-debian python /usr/bin/python3 tests test_array_basics test_mapping)
+mcomp_client_test(python-newest python ${CMAKE_CURRENT_SOURCE_DIR}/newest_python)
 mcomp_client_test(python-waits python ${MCOMP_PYTHON} tests ${python_waits})
 mcomp_client_test(python-django python ${MCOMP_PYTHON} tests test_django)
 mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package.Sources test_package.OtherSystems.test_pip_installs_it_without_a_registry)

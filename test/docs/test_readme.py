@@ -38,7 +38,7 @@ STEP = "\036"  # ends the output of each
 PATIENT = f'mcomp() {{ case " $* " in *" --timeout "*) command mcomp "$@";; *) command mcomp --timeout {PATIENCE} "$@";; esac; }}'
 STARTED = "mcomp status >/dev/null 2>&1"
 needs_protobuf = unittest.skipUnless(importlib.util.find_spec("google"), "needs the Python library of protobuf")
-needs_python_extras = unittest.skipUnless(all(map(importlib.util.find_spec, ("google", "numpy", "crc32c", "zstandard"))),
+needs_python_extras = unittest.skipUnless(all(map(importlib.util.find_spec, ("google", "numpy", "crc32c"))),
                                           "needs the Python client with its extras")
 
 

@@ -13,7 +13,7 @@ import {Grid, type GridOptions, McompError, type NewRegion, type Region} from ".
 export const SOURCE = process.env["MCOMP_SOURCE"] ?? resolve(__dirname, "..", "..", "..", "..");
 /** Milliseconds: how long a test waits for what must come, however slow the machine. */
 export const PATIENCE = 300000;
-const PYTHON = process.env["MCOMP_PYTHON"] ?? "/usr/bin/python3"; // the distribution's, which has its libraries
+const PYTHON = process.env["MCOMP_PYTHON"] ?? "python3";
 
 /** What a round says that ended because the machine is slow: test/lib/snapshots.py has the list. */
 const [, PARTS] = /LATE = re\.compile\(([^]*?)\)\n/.exec(readFileSync(join(SOURCE, "test", "lib", "snapshots.py"), "utf8"))!;

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Snapshot files (.mcsnap), as docs/reference/snapshot-format.md describes them. Needs the packages crc32c, and for compressed files zstandard."""
+"""Snapshot files (.mcsnap), as docs/reference/snapshot-format.md describes them. Needs the package crc32c."""
 from __future__ import annotations
 
 import bisect
@@ -58,7 +58,7 @@ def checksums() -> Callable[..., int]:
     try:
         import crc32c
     except ImportError as error:
-        raise ImportError("snapshot files need the package crc32c: pip install crc32c zstandard, or apt-get install python3-crc32c") from error
+        raise ImportError("snapshot files need the package crc32c: pip install crc32c") from error
     found: Callable[..., int] = crc32c.crc32c
     return found
 

@@ -78,7 +78,7 @@ a.flat[::-2] = 1, 2
 a[mask] = full[mask]
 x = a[mask]
 a.real = 1
-if a.size and not a.dtype.names: np.put(a, indices, [4, 5], mode='wrap')  # NumPy 1.24 hangs on an empty array
+if a.size and not a.dtype.names: np.put(a, indices, [4, 5], mode='wrap')
 if not a.dtype.names: np.putmask(a, mask, 1)  # NumPy also overwrites fields outside the view
 np.copyto(a, full, where=mask)
 np.copyto(a, 0.5)

@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""CPython's own tests of the mapping protocol, run on dictionaries of a grid. Debian has them in
-libpython3.11-testsuite."""
+"""CPython's own tests of the mapping protocol, run on dictionaries of a grid. Most builds of Python omit them, so
+they come from Debian's package libpython3.11-testsuite."""
 
 import itertools
+import pathlib
 import pickle
+import runpy
+import types
 import unittest
 
 import support  # noqa: F401
@@ -12,10 +15,8 @@ from lib.waiting import PATIENCE_S
 
 import mcomp
 
-try:
-    from test import mapping_tests
-except ImportError:
-    mapping_tests = None
+SUITE = pathlib.Path("/usr/lib/python3.11/test/mapping_tests.py")
+mapping_tests = types.SimpleNamespace(**runpy.run_path(str(SUITE))) if SUITE.exists() else None
 
 NOT_TEXT = "its keys are not text"
 #: Tests that cannot pass, with the reason. Where BasicTestMappingProtocol has a test of the same name, that one runs.

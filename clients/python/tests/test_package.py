@@ -99,13 +99,13 @@ except mcomp.Error as error:
 
 def pythons():
     """Those on this machine that can make environments of their own, the oldest first."""
-    names = [shutil.which(f"python3.{minor}") for minor in range(11, 30)]
+    names = [shutil.which(f"python3.{minor}") for minor in range(14, 30)]
     found = {}
     for name in [sys.executable, *filter(None, names), *pathlib.Path.home().glob(".pyenv/versions/3.*/bin/python3")]:
         done = subprocess.run([name, "-c", "import pip, sys, venv; print(*sys.version_info[:2])"], capture_output=True, text=True, check=False)
         if done.returncode == 0:
             found.setdefault(tuple(map(int, done.stdout.split())), name)
-    return [found[version] for version in sorted(found) if version >= (3, 11)]
+    return [found[version] for version in sorted(found) if version >= (3, 14)]
 
 
 class PackageCase(unittest.TestCase):
@@ -175,7 +175,7 @@ class Package(PackageCase):
         self.assertIn("mcomp/py.typed", names)
         self.assertTrue(any(name.endswith("/LICENSE") for name in names), names)
         self.assertEqual((about["Name"], about["Version"], about["Description-Content-Type"]), ("mcomp", mcomp.__version__, "text/markdown"))
-        self.assertIn("License :: OSI Approved :: Apache Software License", about.get_all("Classifier"))
+        self.assertEqual((about["License-Expression"], about["Requires-Python"]), ("Apache-2.0", ">=3.14"))
         self.assertEqual(about.get_payload(decode=True).decode().strip(), (PACKAGE / "README.md").read_text(encoding="utf-8").strip())
 
     def test_importing_is_cheap(self):

@@ -26,9 +26,7 @@ class Wheel(unittest.TestCase):
         cls.bin = cls.top / "venv/bin"
         venv.create(cls.top / "venv", with_pip=True)
         wheels = Path(os.environ["MCOMP_TEST_DIST"]).glob("*.whl")
-        subprocess.run(
-            [cls.bin / "pip", "install", "--quiet", *wheels, "pytest", "numpy", "crc32c", "zstandard", "uv"], check=True
-        )
+        subprocess.run([cls.bin / "pip", "install", "--quiet", *wheels, "pytest", "numpy", "crc32c", "uv"], check=True)
 
     def python(self, *arguments: str, **variables: str) -> str:
         environment = {"PATH": str(self.top), **variables}

@@ -2,8 +2,10 @@
 """NumPy arrays that are stored in the grid or in a snapshot file. Imported on first use."""
 
 try:
-    import numpy  # noqa: F401
+    import numpy
 except ImportError as _error:
-    raise ImportError(
-        "arrays need numpy, which is not installed: pip install numpy, or apt-get install python3-numpy"
-    ) from _error
+    raise ImportError("arrays need numpy, which is not installed: pip install numpy") from _error
+
+NUMPY_VERSION = tuple(map(int, numpy.__version__.split(".")[:2]))
+if NUMPY_VERSION < (2, 5):
+    raise ImportError(f"arrays need numpy 2.5 or later, not {numpy.__version__}: pip install --upgrade numpy")

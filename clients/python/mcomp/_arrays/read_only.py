@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""In older versions of NumPy, ``ufunc.at()`` writes to single elements of a read-only array. So the common
+"""Before NumPy 2.6, ``ufunc.at()`` writes to single elements of a read-only array. So the common
 ``numpy.add.at(a.reshape(-1), indices, values)`` would silently change a copy."""
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from .atomic import NUMPY_VERSION
+from . import NUMPY_VERSION
 
 AT_IGNORES_READ_ONLY = NUMPY_VERSION < (2, 6)
 

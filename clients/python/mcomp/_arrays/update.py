@@ -11,7 +11,7 @@ import numpy as np
 
 from .arithmetic import BASIC, WRAPPING
 from .assign import Spool, float_errors_raise, may_alias, read_block, rearrange
-from .atomic import NUMPY_VERSION, try_update, update_rows
+from .atomic import try_update, update_rows
 from .base import ArrayBase
 from .masks import is_large_mask
 from .selection import Selection, select_rows
@@ -39,12 +39,6 @@ def _check_types(dtype: np.dtype[Any], function: Any, operands: Sequence[Any]) -
     empty = np.empty(0, dtype)
     with np.errstate(all="ignore"):
         function(empty, *(np.empty(0, item.dtype) if np.ndim(item) else item for item in operands), out=empty)
-
-
-def _beside_scalar(value: Any) -> Any:
-    """Returns an operand for an array with one axis that is promoted as `value` is beside a scalar. NumPy 1 then ignores
-    the values of both."""
-    return np.asarray(value)[None] if NUMPY_VERSION < (2, 0) else value
 
 
 async def _update_block(block: ArrayBase, function: Any, operands: Sequence[Any]) -> None:
@@ -102,7 +96,7 @@ async def update_view(target: ArrayBase, ufunc: Any, inputs: Sequence[Any], opti
     function = ufunc if is_target == [True, False] and not options and not has_mask else call
     operands = [await _open_operand(item) for item in others]
     if not target.ndim:
-        target, operands = target._view(None), [_beside_scalar(_broadcast(item, ())) for item in operands]
+        target, operands = target._view(None), [_broadcast(item, ()) for item in operands]
     _check_types(target.dtype, function, operands)
     if is_target == [True, False] and not options and has_mask and isinstance(operands[1], np.ndarray):
         operand, mask = (_broadcast(item, target.shape) for item in operands)
@@ -140,13 +134,11 @@ async def update_element(element: ArrayBase, ufunc: Any, operation: Callable[[An
     element._check_writable()
     value = (await value._fetch())[()] if isinstance(value, ArrayBase) else value
     if np.isscalar(value):
-        # NumPy 1 computes with uint64 and a signed scalar in float64
-        is_integer = element.dtype.kind in "iu" and (ufunc in BASIC or element.dtype != np.uint64)
-        operand, is_valid = value if is_integer else _beside_scalar(value), False
+        is_valid = False
         with contextlib.suppress(TypeError, OverflowError):
-            _check_types(element.dtype, ufunc, [operand])
+            _check_types(element.dtype, ufunc, [value])
             is_valid = True
-        if is_valid and await try_update(element._view(None), ufunc, operand):
+        if is_valid and await try_update(element._view(None), ufunc, value):
             return
 
     def call(old: Array, out: Array, **_: Any) -> None:

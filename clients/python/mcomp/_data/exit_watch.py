@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from .locks import Ticket
 
 Method = TypeVar("Method", bound=Callable[..., Any])
-WITH_OPCODES = "SETUP_WITH", "BEFORE_WITH", "LOAD_SPECIAL"  # each starts the statement in some version of Python
+WITH_OPCODES = "BEFORE_WITH", "LOAD_SPECIAL"  # each starts the statement in some version of Python
 
 
 class ExitWatch(weakref.ref):  # type: ignore[type-arg]

@@ -20,19 +20,16 @@ class DamagedChunk(Exception):
 
 
 def _decompress(chunk: Any, length: int, crc32c: Callable[..., int]) -> bytes:
-    try:
-        import zstandard
-    except ImportError as error:
-        raise ImportError(
-            "this snapshot is compressed, which needs the package zstandard: pip install crc32c zstandard, or apt-get "
-            "install python3-zstandard"
-        ) from error
+    from compression import zstd  # late, since Python can be built without it
+
     if chunk.compression != COMPRESSION_ZSTD or crc32c(chunk.data) != chunk.data_crc32c:
         raise DamagedChunk("is damaged")
+    decompressor = zstd.ZstdDecompressor()
     try:
-        if zstandard.frame_content_size(chunk.data) in (-1, length):  # -1 if the frame omits its size
-            return bytes(zstandard.ZstdDecompressor().decompress(chunk.data, max_output_size=length))
-    except zstandard.ZstdError:
+        data = decompressor.decompress(chunk.data, length + 1)  # the limit protects from a forged frame
+        if decompressor.eof:
+            return data
+    except zstd.ZstdError:
         pass
     raise DamagedChunk("cannot be unpacked")
 
