@@ -131,6 +131,15 @@ class Setup(unittest.TestCase):
         config.write_text(before)
         self.install("lab/machines/a")
 
+    def test_separate_services_are_refused(self) -> None:
+        link = self.top / "etc/systemd/system/multi-user.target.wants/mcompd@1.service"
+        link.parent.mkdir()
+        link.touch()
+        self.assertIn("replaces mcompd@1.service", self.install("lab/machines/a", status=1))
+        self.assertFalse((self.top / "etc/mcomp").exists())
+        link.unlink()
+        self.install("lab/machines/a")
+
     def test_a_renewed_ca_needs_none(self) -> None:
         self.install("lab/machines/a")
         self.mcomp("-c", "lab/mcomp.cfg", "cert", "renew", "--all")

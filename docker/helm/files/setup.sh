@@ -36,17 +36,17 @@ get_setting() { sed -n "s|^$1\t||p" "${@:2}"; }
 list_users() { sed -En 's|^user/([-a-z0-9]+)/\t$|\1|p' "$1"; }
 count_nodes() { grep -cP '^(added_)?node/\d+/\t' "$1"; }
 
-# Keeps the lines of an existing grid that the values do not set: read_lease, and those without which a server of 0.8
-# would drop its checks. Such a server reads this file if it restarts during the upgrade, and after a rollback.
+# Keeps two lines of an existing grid, unless the values set them: read leases, and the explicit default of `migration`,
+# which counts in the hash by which the servers compare their configurations.
 keep_settings() {
     local key value
     while IFS=$'\t' read -r key value; do
         [ -z "$(get_setting "$key" requested.settings)" ] || continue
         case $key=${value,,} in
-            defaults=0.8 | migration=full) echo "$key = \"$value\"" ;;
+            migration=full) echo "$key = \"$value\"" ;;
             *=true | *=yes | *=on) echo "$key = true" ;;
         esac >>mcomp.cfg
-    done < <(grep -P '^(read_lease|defaults|migration|large_values|(protect|small)_structures|strict_names)\t' current.settings)
+    done < <(grep -P '^(read_lease|migration)\t' current.settings)
 }
 
 # Loads the records that access.sh describes, and writes the settings that are in effect to current.settings.

@@ -234,14 +234,14 @@ class Cluster(ChartCase):
         self.assertEqual(self.deploy_switches(objects), "")
         self.assertEqual(self.deploy_switches(render(readLease=True)), "read_lease=true")
 
-    def test_pods_of_0_8_keep_their_checks_and_old_values_are_accepted(self) -> None:
+    def test_retired_settings_are_dropped_and_old_values_are_accepted(self) -> None:
         self.deploy(objects := render())
         self.add_active_lines('defaults = "0.8"', 'migration = "full"', "protect_structures = yes")
-        self.assertEqual(self.deploy_switches(objects), "defaults=0.8 migration=full protect_structures=true")
+        self.assertEqual(self.deploy_switches(objects), "migration=full")
         config = {"defaults": "none", "large_values": False, "migration": "compatible", "strict_names": False}
         self.assertEqual(
             self.deploy_switches(render(config=config)),
-            "defaults=none large_values=false migration=compatible protect_structures=true strict_names=false",
+            "defaults=none large_values=false migration=compatible strict_names=false",
         )
 
     def test_a_configuration_that_the_image_refuses_reaches_no_pod(self) -> None:

@@ -114,6 +114,12 @@ class Packing(unittest.TestCase):
         self.write("state", "failed")  # as if the old release had been restarted with the key
         self.assertIn("systemctl restart", self.run_setup("second"))
 
+    def test_separate_services_are_refused(self) -> None:
+        self.unpack("first")
+        self.write("etc/systemd/system/multi-user.target.wants/mcompd@1.service", "")
+        self.assertIn("no longer supported: mcompd@1.service", self.run_setup("first", status=1))
+        self.assertFalse((self.root / "opt/mcomp/current").exists())
+
     def test_a_damaged_tree_or_an_installed_package_is_refused(self) -> None:
         self.unpack("first")
         self.write("first/libexec/mcomp/library", "damaged")

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Parses JSON, and prints a line "/PATH<tab>VALUE" for each scalar, with the escapes of `printf %b`. Exits with 1 on invalid input.
-# The chart also runs with images of earlier releases, which have no jq.
+# The chart also runs with the image of 0.9, which has no jq.
 
 function fail() {
     failed = 1
