@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"path"
 	"strings"
 	"sync"
 	"time"
@@ -282,6 +283,12 @@ func (c *conn) hello(unixKey uint64) *Error {
 	return c.compare(c.theirs)
 }
 
+// isOldServer reports whether HelloResult.server names a release that would ignore fields that it does not know.
+func isOldServer(server string) bool {
+	matches, _ := path.Match("mcomp*/0.[0-8].*", server) // the pattern is valid
+	return matches
+}
+
 // compare finds out whether the node's answer to Hello is that of the node which the client means.
 func (c *conn) compare(theirs *pbHelloResult) *Error {
 	config, n := c.node.grid.config, c.node
@@ -289,6 +296,8 @@ func (c *conn) compare(theirs *pbHelloResult) *Error {
 		return n.failf(FailedPrecondition, nil, "configurations differ: "+format, args...)
 	}
 	switch {
+	case isOldServer(theirs.Server):
+		return n.failf(FailedPrecondition, nil, "the server is older than mcomp 0.9: upgrade the servers first")
 	case theirs.ProtocolVersion != protocolVersion:
 		return differ("the node uses protocol version %d, this client uses %d", theirs.ProtocolVersion, protocolVersion)
 	case theirs.MaxMessage < messageMin:

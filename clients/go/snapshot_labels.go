@@ -61,7 +61,7 @@ func (g *Grid) requestLabel(ctx context.Context, request *snapRequest) (file str
 		if fail == nil {
 			return response.GetLabel().File, nil
 		}
-		if ctx.Err() != nil || (fail.Status != Unavailable && fail.Status != DeadlineExceeded && fail.Status != Unimplemented) {
+		if ctx.Err() != nil || (fail.Status != Unavailable && fail.Status != DeadlineExceeded) {
 			return "", fail
 		}
 		if first == nil {

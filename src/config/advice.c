@@ -102,9 +102,8 @@ static void advise_on_retired_settings(const struct config *config, struct advic
     for (uint32_t i = 0; i < RETIRED_SETTINGS; i++) {
         const struct retired_setting *retired = &retired_settings[i];
         if (config->retired >> i & 1)
-            add_advice(advice, "%s%s%s has no effect, since %s: remove the line once you will not go back to 0.8",
-                       retired->name, retired->value ? " = " : "", retired->value ? retired->value : "",
-                       retired->behaviour);
+            add_advice(advice, "%s%s%s has no effect, since %s: remove the line", retired->name,
+                       retired->value ? " = " : "", retired->value ? retired->value : "", retired->behaviour);
     }
 }
 

@@ -39,7 +39,7 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .least = PAGE_BYTES, .most = INT64_MAX, .example = "\"64MiB\""},
     {.section = SECTION_ROOT, .name = "nodes", .kind = KIND_COUNT, .is_always_hashed = true, .required = true, .client = true, .offset = FIELD(nodes),
      .least = 1, .most = GRID_NODES_MAX, .example = "3"},
-    /* Version 0.8 refuses this key, so machines differ in it during an upgrade. */
+    /* Machines may differ in this key, and 0.9 leaves it out of the hash too. */
     {.section = SECTION_ROOT, .name = "trusted_network", .kind = KIND_FLAG, .is_unhashed = true, .offset = FIELD(trusted_network),
      .example = "true"},
     {.section = SECTION_ROOT, .name = "state", .kind = KIND_PATH, .offset = FIELD(state), .initial_path = "state",

@@ -27,7 +27,7 @@ static enum mcomp_status ask_node(const struct label_request *request, uint32_t 
     if (status == MCOMP_UNIMPLEMENTED)
         err_append(err, ": " LABELS_UPGRADE_TEXT);
     mcomp__snapshot__v1__response__free_unpacked(response, NULL);
-    *is_final = status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED && status != MCOMP_UNIMPLEMENTED;
+    *is_final = status != MCOMP_UNAVAILABLE && status != MCOMP_DEADLINE_EXCEEDED;
     return status;
 }
 

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 import client_programs
 from client_programs import Client, Work, measure_together, run, start_client
 from measure import READY_S, TOP, Redis, build_of
-from workloads.servers import NEW_GRID_SETTINGS, ProductionGrid, Result, start_redis
+from workloads.servers import ProductionGrid, Result, start_redis
 from lib.grid import Grid, Port
 from lib.waiting import wait_until
 
@@ -110,7 +110,7 @@ class GridStore(Store):
     def __init__(
         self, stack: contextlib.ExitStack, is_production: bool = False, is_spread: bool = False, **settings: object
     ) -> None:
-        options = {"nodes": 3, "segment_size": "128MiB", "server": "io_threads = 1", **NEW_GRID_SETTINGS, **settings}
+        options = {"nodes": 3, "segment_size": "128MiB", "server": "io_threads = 1", **settings}
         disk = stack.enter_context(tempfile.TemporaryDirectory(dir=DISK)) if is_production else None
         self.grid = grid = stack.enter_context(ProductionGrid(disk, **options) if disk else Grid(**options))
         environment = {"MCOMP_CONFIG": grid.config, "MCOMP_LOCAL": "no", "MCOMP_UNIX": "no", **grid.become}

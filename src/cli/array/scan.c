@@ -135,7 +135,7 @@ static enum mcomp_status ask_node(struct scanner *scanner, uint64_t first, struc
     reduction.type = array->field->type.number;
     reduction.offset = first * array->element_bytes;
     const enum mcomp_status status = region_reduce_axes(array->region, &reduction, array->timeout_ms, &error);
-    /* Served snapshots and older servers do not compute along axes, and some users may only read. */
+    /* Served snapshots do not compute, and some users may only read. */
     if (status == MCOMP_UNIMPLEMENTED || status == MCOMP_INVALID_ARGUMENT || status == MCOMP_PERMISSION_DENIED) {
         scanner->asks_nodes = false;
         return MCOMP_UNIMPLEMENTED;

@@ -2,6 +2,7 @@
 /** Hello, the first request on a connection, and Impersonate, the second one of a per-user client. */
 #include "client/conn/connect.h"
 
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
@@ -12,6 +13,7 @@
 #include "client/impersonation.h"
 
 #define PROTOCOL_VERSION 1u
+#define OLD_SERVERS "mcomp*/0.[0-8].*" /* values of HelloResult.server; these servers would ignore fields that they do not know */
 
 void hello_send(struct conn *conn, uint64_t unix_key)
 {
@@ -96,6 +98,10 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
     if (response->status != MCOMP_OK)
         return HELLO_REFUSED;
     const Mcomp__V1__HelloResult *result = response->full->hello;
+    if (fnmatch(OLD_SERVERS, result->server, 0) == 0) {
+        err_set(why, MCOMP_FAILED_PRECONDITION, "the server is older than mcomp 0.9: upgrade the servers first");
+        return HELLO_REFUSED;
+    }
     conn->max_message = conn->max_response = result->max_message;
     if (grid->discovery)
         return HELLO_ACCEPTED;
@@ -107,7 +113,7 @@ enum hello_verdict hello_validate(struct conn *conn, const struct wire_response 
         return why->code == MCOMP_UNAVAILABLE ? HELLO_RETRY_LATER : HELLO_REFUSED;
     uint32_t listed = config_listed_nodes(&grid->config);
     config_raise_node_count(&grid->config, result->node_count < listed ? result->node_count : listed);
-    bool migrates = result->migration >= MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_COMPATIBLE;
+    bool migrates = result->migration == MCOMP__V1__MIGRATION_MODE__MIGRATION_MODE_FULL;
     atomic_store_explicit(&conn->queue->grid->migrates[conn->node], migrates, memory_order_relaxed);
     if (result->max_message > grid->config.server.max_message)
         conn->max_message = grid->config.server.max_message;

@@ -65,12 +65,4 @@ typedef enum mcomp_status region_drop_check(const struct region_call *call, cons
 MUST_CHECK enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key,
                                                   region_drop_check *check, bool is_table);
 
-struct config;
-
-/** Checks that all servers have tables. Asks both processes of each node of `config`, since any of them may get a part.
- * One that does not respond is no obstacle, so that tables can be created while a machine is down. Blocks. Errors:
- * FAILED_PRECONDITION. */
-MUST_CHECK enum mcomp_status table_support_check(const struct mcomp *grid, const struct config *config,
-                                                 struct mcomp_error *error);
-
 #endif

@@ -20,10 +20,9 @@ MUST_CHECK enum mcomp_status region_remote_create(const struct region_call *call
 /** A new part of a dictionary, queue or log. */
 struct region_part_spec {
     const char *name;
-    uint64_t bytes;       /* 0 for the default */
-    bool may_start_small; /* the structure can grow by migration */
-    bool for_write;       /* see CreateRegion.for_write */
-    bool is_table;
+    uint64_t bytes;                        /* 0 for the default */
+    bool may_start_small;                  /* the structure can grow by migration */
+    bool for_write;                        /* see CreateRegion.for_write */
     const struct mcomp_region_info *first; /* for a further part of a dictionary: part 0; otherwise NULL */
     uint32_t parts; /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
 };

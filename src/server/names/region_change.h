@@ -14,7 +14,7 @@ struct region_request {
     struct region_key key; /* the id is 0 for a new region */
     uint64_t length;
     region_drop_check *drop_check; /* NULL for an unconditional drop */
-    bool is_table;                 /* the request is create_table, or drops a table */
+    bool is_table;                 /* the request drops a table */
     /* The rest is as in CreateRegion: */
     uint64_t alignment, address, shape[MCOMP_REGION_DIMENSIONS_MAX];
     uint32_t node_plus_one, dimensions, parts;

@@ -74,8 +74,6 @@ static enum mcomp_status fail_incomplete(const struct label_sync *sync, const ch
 /** Checks that every process that was needed could take part in a change. */
 static enum mcomp_status check_writable(const struct label_sync *sync, const char *effect, struct err *err)
 {
-    if (sync->too_old.code != MCOMP_OK)
-        return (*err = sync->too_old).code;
     return sync->is_complete ? MCOMP_OK : fail_incomplete(sync, effect, err);
 }
 
@@ -134,7 +132,7 @@ static enum mcomp_status answer_lookup(struct labeler *labeler, const struct lab
 /** Refuses a label before its snapshot is taken. Unreachable nodes are left to the round, which awaits a failover. */
 static enum mcomp_status check_new_label(const struct label_sync *sync, const struct task *task, struct err *err)
 {
-    if (sync->too_old.code != MCOMP_OK || sync->failure.code == MCOMP_DATA_LOSS)
+    if (sync->failure.code == MCOMP_DATA_LOSS)
         return check_writable(sync, "cannot set a label", err);
     return label_table_check_limits(&sync->table, task->label, err);
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapd/labels/sync.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/log.h"
@@ -23,12 +22,6 @@ struct queries {
 static int count_processes(const struct queries *queries, uint32_t node)
 {
     return config_addresses(queries->config, node)->second_snapshot_address.host[0] ? 2 : 1;
-}
-
-/** A process that knows SyncLabels handles it even as a standby. */
-static bool is_too_old(const struct node_query *query)
-{
-    return !query->response && (query->err.code == MCOMP_UNIMPLEMENTED || query->err.reason == REASON_STANDBY);
 }
 
 static bool is_covered(const struct queries *queries, uint32_t node)
@@ -70,11 +63,7 @@ static void collect_node(struct label_sync *sync, struct queries *queries, uint3
         const char *records = query->response ? query->response->sync_labels->records : "";
         if (records[0] && label_table_merge_text(&sync->table, records, &query->err) != MCOMP_OK)
             node_query_reset(query, 1);
-        if (is_too_old(query))
-            err_set(&sync->too_old, MCOMP_FAILED_PRECONDITION,
-                    "a snapshot process of node %" PRIu32 " is too old, and would delete labeled files: %s", node,
-                    LABELS_UPGRADE_TEXT);
-        else if (!query->response)
+        if (!query->response)
             failure = &query->err;
     }
     sync->is_any_covered |= is_covered(queries, node);

@@ -20,10 +20,9 @@ struct label_sync {
 
     struct label_table table; /* the merge of all tables; the caller frees it */
     bool is_any_covered;
-    bool is_complete;   /* every node is covered, or too old to have labels */
+    bool is_complete;   /* every node is covered */
     bool is_settled;    /* every process has responded, and has `table` */
     struct err failure; /* why the exchange is not complete */
-    struct err too_old; /* names a process that does not know labels; its code is MCOMP_OK if there is none */
 };
 
 /** Runs the exchange, and merges its result into this process's store. Blocks. */

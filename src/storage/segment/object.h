@@ -38,7 +38,7 @@ void object_name(char name[OBJECT_NAME_BYTES], const char *grid, uint32_t node, 
 #define OBJECT_LOCK_SERVER 0
 #define OBJECT_LOCK_CAPTURE 1
 #define OBJECT_LOCK_SERVING 2 /* a server that serves the bytes has it, and one that only keeps a copy has not */
-#define OBJECT_LOCK_GROWTH 3  /* held together with OBJECT_LOCK_CAPTURE by a snapshot process. Servers of 0.8 test it when a node joins */
+/* Byte 3 is reserved, because snapshot processes of 0.9 lock it. */
 #define OBJECT_LOCK_VIEW 4    /* a read lock of a program that looks at the data without validating it */
 
 /** Take one of them on an open object, for as long as it is open. False when another process has it, with errno EAGAIN. *held: the lock is ours; it is not

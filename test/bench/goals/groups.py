@@ -16,7 +16,7 @@ from client_programs import Work
 from network import enter_delayed_network, measure_round_trip_ns
 from stores import DISK, PROGRAMS, GridStore, Store, build_of_checkout, count_keys, start_cluster, start_peer
 from tables import Rounds, Row
-from workloads.servers import NEW_GRID_SETTINGS, Result, Server, start_mcomp, start_redis
+from workloads.servers import Result, Server, start_mcomp, start_redis
 
 OURS, LEASED, CLUSTER = "mcomp", "mcomp with leases", "Valkey Cluster"
 OF_BASELINE = " of the baseline"  # follows the name of a side
@@ -153,7 +153,7 @@ def compare_pipelined(
         for name in (OURS, LEASED) if disk else (OURS,):
             for side, checkout in bench.list_checkouts(name).items():
                 with build_of_checkout(checkout):
-                    grid = start_mcomp(1, disk, "80MiB", read_lease=name == LEASED, **NEW_GRID_SETTINGS)
+                    grid = start_mcomp(1, disk, "80MiB", read_lease=name == LEASED)
                     servers[side] = stack.enter_context(grid), checkout
         for server in servers.values():
             measure(*server, fill, bench.seconds / 4)

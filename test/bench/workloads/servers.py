@@ -22,8 +22,6 @@ from lib.wire import Connection
 SEGMENT_SIZE, CACHE_SIZE = "128MiB", "80MiB"  # The cache holds all keys, so that no server evicts any.
 CHECKPOINT_BYTES = 512 << 20  # A journal starts a checkpoint when it holds four times the segment size.
 FILLER_BYTES = 1 << 20
-# Makes a baseline build of 0.8 behave like later ones, which ignore the line.
-NEW_GRID_SETTINGS = {"settings": 'defaults = "0.8"'}
 Result = dict[str, float]
 
 

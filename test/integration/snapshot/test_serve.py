@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import unittest
 
+import numpy as np
 from lib import case
 from lib.grid import Grid, neighbours, program
 from lib.python_client import mcomp
@@ -148,6 +149,19 @@ class Serve(unittest.TestCase):
         self.assertIn(b"this is a read-only snapshot", done.stderr)
         self.assertEqual(self.mcomp("read", BORDER, 6, "--raw").stdout, self.image[BORDER:BORDER + 6])
         self.end(process)
+
+    def test_arrays_are_computed_by_the_client(self):
+        """The first call of each grid does not know yet that its nodes are a snapshot."""
+        self.served()
+        expected = np.frombuffer(self.data, "u1").reshape(400, 500)
+        for read in (lambda a: a.sum(axis=0), lambda a: np.asarray(a[:, 3:9]), lambda a: np.asarray(a[np.arange(0, 400, 7)])):
+            with mcomp.Grid(self.config, timeout=PATIENCE_S) as grid:
+                array = grid.array(K - 100000, expected.shape, "u1", views=True)
+                for _ in range(2):
+                    np.testing.assert_array_equal(read(array), read(expected))
+                for key in np.s_[:, 3:9], np.arange(0, 400, 7):
+                    self.assertRaises(mcomp.PermissionDenied, array.__setitem__, key, 1)
+                self.assertRaises(mcomp.PermissionDenied, array.__ixor__, 1)
 
     def test_transactions_that_only_look(self):
         process = self.served()

@@ -12,7 +12,6 @@ import multiprocessing
 import os
 import pickle
 import random
-import signal
 import subprocess
 import sys
 import unittest
@@ -24,7 +23,7 @@ from typing import Any
 import numpy as np
 from numpy.testing import assert_allclose, assert_array_equal
 
-from lib import c_client, case, releases
+from lib import c_client, case
 from lib.grid import Grid, program, sanitized
 from lib.names import NamesGrid
 from lib.python_client import mcomp
@@ -339,40 +338,6 @@ class Safety(TableCase):
                 self.assertRaises(mcomp.PermissionDenied, table.remove, [1])
                 self.assertRaises(mcomp.PermissionDenied, table.drop)
                 self.assertEqual(len(table), count)
-
-
-@unittest.skipUnless(os.environ.get("MCOMP_TEST_LARGE") == "1", "builds release 0.8")
-class OldServers(unittest.TestCase):
-    def test_0_8_prevents_creation_and_leaves_tables_alone(self) -> None:
-        old = ["sh", "-c", 'shift; exec "$0" "$@"', releases.server(releases.COMMITS["0.8"])]
-        real = self.enterContext(Grid(nodes=2, segment_size="32MiB", settings='defaults = "0.8"'))
-        grid = self.enterContext(mcomp.Grid(real.config, timeout=PATIENCE_S))
-
-        def restart(node: int, launcher: list[str]) -> None:
-            real.kill(node, signal.SIGTERM)
-            real.servers[node].wait()
-            real.servers[node] = real.launch(node, launcher=launcher)
-            real.servers[node].wait_notice("READY=1")
-
-        for node in range(2):
-            restart(node, old)
-            self.assertRaisesRegex(mcomp.Error, "upgrade", grid.table, "t", 2, nodes=1)
-            restart(node, [])
-            self.assertNotIn("dict/t", [region.name for region in grid.regions()])
-        table, ids = grid.table("t", 2), np.arange(100)
-        table[ids] = 7
-        for node in range(2):
-            restart(node, old)
-        for call in (
-            lambda: table[ids],
-            lambda: table.add_at(ids, 1),
-            lambda: grid.table("t", 2),
-            grid.dict("t").clear,
-        ):
-            self.assertRaises(mcomp.Error, call)
-        for node in range(2):
-            restart(node, [])
-        assert_array_equal(table[ids], 7)
 
 
 class Match(ctypes.Structure):

@@ -13,7 +13,7 @@ import {Outbox} from "./outbox.js";
 import {type Frame, MessagePiece, type Piece, Queue, ReadPiece} from "./piece.js";
 import type {NodeEndpoints} from "./endpoints.js";
 import {FailoverProbe, type MonitoredConnection} from "./failover_probe.js";
-import {encodeHello, findMismatch, hasLostMemory, HELLO_ID} from "./hello.js";
+import {encodeHello, findRefusal, hasLostMemory, HELLO_ID} from "./hello.js";
 import {checkGrid} from "./grid_check.js";
 import {findRemedy, recordFailure, recordMismatch, recordSuccess} from "./locator.js";
 import {explain, isBusy, isUnwanted} from "./refusals.js";
@@ -363,8 +363,7 @@ export class Connection implements FrameSink, MonitoredConnection {
                 this.refused(why);
             return false;
         }
-        const result = response.result.value as HelloResult, differs = findMismatch(this.context, this.node, result);
-        const wrong = differs && `configurations differ: ${differs}`;
+        const result = response.result.value as HelloResult, wrong = findRefusal(this.context, this.node, result);
         if (wrong || hasLostMemory(this.context, this.node, result)) {
             this.refused({status: "FAILED_PRECONDITION", text: wrong || "it has lost its memory since we first reached it, and all that was written there"});
             return false;

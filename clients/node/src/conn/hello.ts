@@ -8,6 +8,7 @@ export const HELLO_ID = 1;
 const PROTOCOL_VERSION = 1;
 const LIBRARY = "mcomp-node/0.9.0"; // as servers are told
 const MESSAGE_MIN = 4096n;
+const OLD_SERVERS = /^mcomp[^/]*\/0\.[0-8]\./; // these would ignore fields that they do not know
 
 /** Returns the first frame of a connection to `node`, or to any node if that is undefined. It is valid until the next
  *  frame is encoded. */
@@ -33,8 +34,15 @@ export function encodeHello(context: Context, node: number | undefined, unixKey 
     return encodeRequest(HELLO_ID, toTimeout(connectTimeoutMs), {case: "hello", value: hello});
 }
 
+/** Returns why the client cannot use this server as `node`, or undefined if it can. */
+export function findRefusal(context: Context, node: number, result: HelloResult): string | undefined {
+    if (OLD_SERVERS.test(result.server)) return "the server is older than mcomp 0.9: upgrade the servers first";
+    const mismatch = findMismatch(context, node, result);
+    return mismatch && `configurations differ: ${mismatch}`;
+}
+
 /** Describes how the server differs from what the client expects of `node`. Returns undefined if it does not. */
-export function findMismatch({config, isKnown}: Context, node: number, result: HelloResult): string | undefined {
+function findMismatch({config, isKnown}: Context, node: number, result: HelloResult): string | undefined {
     if (result.protocolVersion !== PROTOCOL_VERSION)
         return `the node uses protocol version ${result.protocolVersion}, this client uses ${PROTOCOL_VERSION}`;
     if (result.maxMessage < MESSAGE_MIN)

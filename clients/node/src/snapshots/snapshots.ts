@@ -236,7 +236,7 @@ export class Snapshots {
                 conn.request({case: kind, value: {name}}, "label"),
             ).catch(catchNodeError);
             if (!(result instanceof McompError)) return result.file;
-            if (!["UNAVAILABLE", "DEADLINE_EXCEEDED", "UNIMPLEMENTED"].includes(result.status)) throw result;
+            if (!["UNAVAILABLE", "DEADLINE_EXCEEDED"].includes(result.status)) throw result;
             failures.push(result);
         }
         throw failures[0]!;

@@ -54,9 +54,6 @@ def choose_arithmetic(store: GridStore, dtype: np.dtype[Any], ufunc: Any, value:
     if not stored or not operation or store.takes_end or not (given.dtype.kind in "biuf" or number_type(given.dtype)):
         return None
     is_half = stored in (FLOAT16, BFLOAT16)
-    is_basic = ufunc in (np.add, np.subtract) if is_half else ufunc in BASIC and dtype.itemsize >= 4
-    if not (is_basic or store.supports_axes):
-        return None
     # After an exception nothing may have changed, and the nodes do not report underflows.
     if not is_integer and (np.geterr()["under"] != "ignore" or float_errors_raise()):
         return None
@@ -74,4 +71,4 @@ def choose_arithmetic(store: GridStore, dtype: np.dtype[Any], ufunc: Any, value:
         if not (is_integer or is_half) or not _is_exact(given, dtype):
             return None
     fields = bytes((0x08, operation, 0x10, stored, 0x18, number_type(operands) or 0))
-    return Arithmetic(ufunc, operands, fields, is_basic)
+    return Arithmetic(ufunc, operands, fields)

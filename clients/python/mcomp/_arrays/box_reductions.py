@@ -133,7 +133,7 @@ async def reduce_on_nodes(
     """Returns results of 64 bits, with the reduced axes at the length 1, or None if the client must compute them. The
     operands have the shape of the results for DEVIATIONS, and for DOT the length 1 on the other axes."""
     nested, stored = Nested.create(layout), number_type(np.dtype("u1") if layout.dtype.kind == "b" else layout.dtype)
-    if not isinstance(store, GridStore) or nested is None or not stored or store.takes_end or not store.supports_axes:
+    if not isinstance(store, GridStore) or nested is None or not stored or store.takes_end or store.is_snapshot:
         return None
     if operation in (ARGMIN, ARGMAX) and (
         layout.strides[axes[0]] < 0 if len(axes) == 1 else nested.layout is not layout

@@ -65,7 +65,6 @@ class Arithmetic(NamedTuple):
     ufunc: Any
     operand_dtype: np.dtype[Any]
     fields: bytes  # the operation and types of a RowUpdate
-    is_basic: bool = False  # nodes without HelloResult.supports_axes know it too
 
     def report(self, requests: Sequence[Update]) -> None:
         """Causes the nodes' floating-point exceptions again, so that NumPy treats them as ``errstate`` says."""
@@ -96,7 +95,6 @@ class Request:
     epochs: Epochs = NO_EPOCHS
     outcome = Outcome.NOT_DONE
     changed: Sequence[tuple[int, int]] = ()
-    needs_axes = False  # if true, a node without HelloResult.supports_axes leaves it NOT_DONE, without an error
 
     def start(self, engine: Engine, timeout: float) -> Op:
         """Returns the operation that sends it."""
@@ -104,9 +102,8 @@ class Request:
 
 
 class Reduce(Request):
-    """A Reduce with axes."""
+    """A Reduce with axes. A served snapshot leaves it NOT_DONE, without an error."""
 
-    needs_axes = True
     exceptions = 0
 
     def __init__(
@@ -224,15 +221,10 @@ class _Pipeline(Op):
     def _record(self, request: Request, error: Error | None) -> None:
         if error is None:
             request.outcome = Outcome.DONE
-        elif not (request.needs_axes and self._lacks_axes(request.node, error)):
+        elif not (isinstance(request, Reduce) and error.status is Status.UNIMPLEMENTED):
             request.outcome = Outcome.UNKNOWN if error.unknown else Outcome.NOT_DONE
             self.value.append(error)
             self.is_stopped = True
-
-    def _lacks_axes(self, node: int, error: Error) -> bool:
-        hello = self.engine.hellos.get(node)
-        is_refusal = error.status in (Status.INVALID_ARGUMENT, Status.UNIMPLEMENTED) and not error.unknown
-        return is_refusal and hello is not None and not hello.supports_axes
 
     def _on_done(self, op: Op) -> None:
         request, op.callback = self.running.pop(op), None

@@ -17,7 +17,7 @@ from .._data.calls import Call, result, run_plan
 from .._data.driver import Steps
 from .._txn.plan import TAGS, WRITE, Plan, Share
 from .._txn.transact import Run
-from ..errors import Error, Outcome
+from ..errors import Error
 from .requests import Request, Update, create_assignment, execute, list_spans
 from .scatter import RUN_BYTES_MAX, RUNS_MIN, Scatter, give_buffer, take_buffer
 from .strided import Array, Buffers, Runs, Strided
@@ -70,7 +70,6 @@ class _Ranges(Request, Plan, Share):  # type: ignore[misc]
 class _Rows(Update):
     """An Update that assigns some runs of a Scatter."""
 
-    needs_axes = True
     buffer: Array | None = None
 
     def __init__(self, scatter: Scatter, node: int, key: slice) -> None:
@@ -95,10 +94,6 @@ class _Rows(Update):
             give_buffer(self.buffer)
             self.buffer = None
         return super().take_data(answer)
-
-    def list_buffers(self) -> Buffers:
-        """Returns the runs."""
-        return [self.scatter.runs[number] for number in self.scatter.order[self.key].tolist()]
 
 
 def _divide_ranges(store: GridStore, buffers: Buffers) -> list[Request]:
@@ -134,12 +129,6 @@ async def _send(store: GridStore, requests: list[Request], operation: str) -> No
         return
     try:
         await execute(store, requests, operation)
-        # a node that is older than 0.9 has refused these
-        refused = [one for one in requests if isinstance(one, _Rows) and one.outcome is not Outcome.DONE]
-        if refused:
-            again = _divide_ranges(store, [buffer for one in refused for buffer in one.list_buffers()])
-            requests = [one for one in requests if one.outcome is Outcome.DONE] + again
-            await execute(store, again, operation)
     except Error as error:
         error.spans = list_spans(requests)
         raise
@@ -170,7 +159,7 @@ async def write_runs(store: GridStore, layout: Strided, runs: Runs) -> None:
     """Writes one batch of the layout's runs."""
     sent_bytes = runs.length + WORD_BYTES
     is_packed = len(runs) >= RUNS_MIN and runs.length <= RUN_BYTES_MAX and sent_bytes <= store.request_bytes
-    if not is_packed or store.takes_end or not store.supports_axes:
+    if not is_packed or store.takes_end:
         await _send(store, _divide_ranges(store, runs), "multi")
         return
     scatter = Scatter(store.grid.config, runs, is_slice=layout.offsets is None)

@@ -34,22 +34,14 @@ class _RegionOp(NodeOp):
         return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{name: self.wanted}))]
 
 
-class _CreateTableOp(_RegionOp):
-    """CreateRegion under another request number, with the same result."""
-
-    def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
-        return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, create_table=self.wanted))]
-
-
 def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) -> Steps[Any]:
     """Sends a request for which the directory's node checks or zeroes `length` bytes, and returns its result."""
     operation = wire.Request.DESCRIPTOR.fields_by_number[kind].name
     wire.Request(**{operation: fields})  # raise TypeError here: inside the engine, it would fail all calls in flight
     node, factor = options.config.nodes - 1, 1 + min(length, options.config.total_size) // BYTES_PER_TIMEOUT
-    op_type, kind = (_CreateTableOp, wire.CREATE_REGION) if kind == wire.CREATE_TABLE else (_RegionOp, kind)
     call: Call[Any] = Call(
         (),
-        lambda engine, timeout: op_type(engine, timeout * factor, node, kind, fields, lambda _: True).begin(),
+        lambda engine, timeout: _RegionOp(engine, timeout * factor, node, kind, fields, lambda _: True).begin(),
         result,
     )
     try:
@@ -80,16 +72,14 @@ def check_visible(options: Options, name: str) -> Steps[None]:
         yield from _send(options, wire.CHECK_NAME, {"name": names.encode(regions.check_name(name))})
 
 
-def send_create(
-    options: Options, fields: dict[str, Any], kind: int = wire.CREATE_REGION
-) -> Steps[tuple[RegionInfo, int]]:
+def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int]]:
     """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes."""
     config = options.config
     # the creation time tells a repeated request from another client's, so its last digits are random
     created_ns = (
         time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
     )
-    found = yield from _send(options, kind, {**fields, "created_ns": created_ns}, fields["length"])
+    found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns}, fields["length"])
     directory = yield from regions.decode_listed(config, found.directory_slots, [found])
     return directory.entries[0].info, found.expected_bytes
 

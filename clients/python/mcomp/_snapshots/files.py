@@ -141,7 +141,7 @@ async def request_label(options: Options, kind: str, label: str, timeout: float)
             try:
                 return str((await conn.call(kind, "label", asyncio_timeout(timeout), name=label)).file)
             except Error as error:
-                if error.status not in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED, Status.UNIMPLEMENTED):
+                if error.status not in (Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED):
                     raise
                 errors.append(error)
     raise errors[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from .._base import names, wire
+from .._base import names
 from .._data import region_requests, regions
 from .._data.driver import Steps
 from .._data.regions import RegionInfo
@@ -52,9 +52,8 @@ def create_region(
         "parts": 0 if parent else structure.nodes,
         "for_write": not is_read,
     }
-    kind = wire.CREATE_TABLE if "table" in structure.options and parent is None else wire.CREATE_REGION
     try:
-        return (yield from region_requests.send_create(structure.grid._options, fields, kind))
+        return (yield from region_requests.send_create(structure.grid._options, fields))
     except AlreadyExists:
         return (yield from regions.look_up(structure.grid.config, name)), 0
     except Aborted:

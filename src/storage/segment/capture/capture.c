@@ -94,10 +94,8 @@ static enum mcomp_status map_sections(struct capture *capture, const struct layo
 
 static enum mcomp_status take_lock(struct capture *capture, const struct layout_header *header, struct err *err)
 {
-    if (object_lock(capture->fd, OBJECT_LOCK_CAPTURE, NULL)) {
-        (void)object_lock(capture->fd, OBJECT_LOCK_GROWTH, NULL);
+    if (object_lock(capture->fd, OBJECT_LOCK_CAPTURE, NULL))
         return MCOMP_OK;
-    }
     if (errno != EAGAIN && errno != EACCES)
         return err_sys(err, errno, "lock shared memory %s", capture->name);
     uint32_t pid = atomic_load(&header->capture_pid);

@@ -194,6 +194,10 @@ def hellos():
                                 ("nodes", {"nodes": 5}, ["5", "3"]), ("node", {"node": 2}, ["2", "0"]), ("version", {"protocolVersion": 2}, ["2", "1"])):
         yield case(f"hello_result_other_{name}", "The node says OK, and is another than the client means: not a byte may be written.",
                    [{**WRITE, "outcome": {"error": "FAILED_PRECONDITION", "outcome": "not_done", "contains": words}}], {0: [[{"hello": change}]]})
+    for name, server in (("server", "mcompd/0.8.0"), ("snapshot", "mcomp-serve/0.1.0")):
+        yield case(f"hello_result_old_{name}", "A server before 0.9 would ignore parts of requests, so the client sends none.",
+                   [{**WRITE, "outcome": {"error": "FAILED_PRECONDITION", "outcome": "not_done", "contains": ["older than mcomp 0.9", "upgrade"]}}],
+                   {0: [[{"hello": {"server": server}}]]})
     yield case("hello_refused", "The grids differ: the client hands on what the node says.",
                [{**WRITE, "outcome": {"error": "FAILED_PRECONDITION", "outcome": "not_done", "contains": ["grid \"theirs\""]}}],
                {0: [[{"receive": {"hello": "*"}}, {"send": failed("FAILED_PRECONDITION", "this is grid \"theirs\", the client means \"vectors\"")}]]})

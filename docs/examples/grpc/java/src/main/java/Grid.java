@@ -22,8 +22,7 @@ import javax.net.ssl.SSLEngine;
 import mcomp.api.v1.*;
 import mcomp.api.v1.GridServiceGrpc.GridServiceBlockingStub;
 
-/** Calls to an mcomp grid that survive the failure of a machine. Copy this file into your project, and share one Grid between all threads.
- *  Its locks need servers of version 0.8 or later. */
+/** Calls to an mcomp grid that survive the failure of a machine. Copy this file into your project, and share one Grid between all threads. */
 public final class Grid implements AutoCloseable {
     /** The wait_ms for long polls. A machine that hangs delays a poll by this time, plus ATTEMPT_MS. */
     public static final int POLL_MS = 5_000;
