@@ -169,7 +169,7 @@ func (pbEndUse) EnumDescriptor() ([]byte, []int) {
 	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{1}
 }
 
-// The type of an array's elements. They are little-endian, and need no alignment. 1 to 6 are basic, and so are 7 and 8 in updates that add or subtract.
+// The type of an array's elements. They are little-endian, and need no alignment.
 type pbNumberType int32
 
 const (
@@ -2007,7 +2007,7 @@ type pbRequest_TableScan struct {
 }
 
 type pbRequest_CreateTable struct {
-	// The same as create_region, and answered like it, for part 0 of a table. FAILED_PRECONDITION while a server process that responds lacks tables.
+	// The same as create_region, and answered like it, as libraries of 0.9 send it for part 0 of a table.
 	CreateTable *pbCreateRegion `protobuf:"bytes,94,opt,name=create_table,json=createTable,proto3,oneof"`
 }
 
@@ -3272,9 +3272,9 @@ type pbHelloResult struct {
 	SecondAddress     string                 `protobuf:"bytes,15,opt,name=second_address,json=secondAddress,proto3" json:"second_address,omitempty"`                // and of its second process, if any. One of the two serves the node, the other one answers Hello with UNAVAILABLE
 	AddressesHash     uint32                 `protobuf:"fixed32,24,opt,name=addresses_hash,json=addressesHash,proto3" json:"addresses_hash,omitempty"`              // as in NodeLocation
 	RegionEpoch       uint64                 `protobuf:"fixed64,16,opt,name=region_epoch,json=regionEpoch,proto3" json:"region_epoch,omitempty"`                    // changes when bytes of the node may belong to other regions than before; 0 = the node does not know
-	Migration         pbMigrationMode        `protobuf:"varint,18,opt,name=migration,proto3,enum=mcomp.v1.MigrationMode" json:"migration,omitempty"`                // with COMPATIBLE or FULL, new dictionaries and queues may start small
+	Migration         pbMigrationMode        `protobuf:"varint,18,opt,name=migration,proto3,enum=mcomp.v1.MigrationMode" json:"migration,omitempty"`                // with FULL, new dictionaries and queues may start small
 	NodeCount         uint32                 `protobuf:"varint,17,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`                           // `nodes` plus the added nodes that have joined; it never decreases
-	SupportsAxes      bool                   `protobuf:"varint,31,opt,name=supports_axes,json=supportsAxes,proto3" json:"supports_axes,omitempty"`                  // the node knows Rows, and all fields, operations and types of Update and Reduce. Otherwise only those that are marked "basic"
+	SupportsAxes      bool                   `protobuf:"varint,31,opt,name=supports_axes,json=supportsAxes,proto3" json:"supports_axes,omitempty"`                  // false only for a served snapshot, which knows neither Rows nor Reduce
 	LogsChanges       bool                   `protobuf:"varint,32,opt,name=logs_changes,json=logsChanges,proto3" json:"logs_changes,omitempty"`                     // it writes all changes to a journal or a backup, including the gaps between the elements of an Update
 	SharedBufferBytes uint64                 `protobuf:"varint,33,opt,name=shared_buffer_bytes,json=sharedBufferBytes,proto3" json:"shared_buffer_bytes,omitempty"` // the size of the buffer that came with the Hello, if the node has accepted it for WriteShared; otherwise 0
 	StrictNames       bool                   `protobuf:"varint,30,opt,name=strict_names,json=strictNames,proto3" json:"strict_names,omitempty"`                     // always true: tells libraries of 0.8 to refuse a name that is the stored spelling of another
@@ -7901,7 +7901,7 @@ func (x *pbTransactionResult) GetRefusal() pbRefusal {
 }
 
 // Replaces each element of some rows with `element OPERATION operand`. It is a transaction on this node, and is treated and answered like an Execute.
-// The answer has 8 bytes: a little-endian number whose bits are as in ReduceResult.exceptions. Servers before 0.8 answer UNIMPLEMENTED.
+// The answer has 8 bytes: a little-endian number whose bits are as in ReduceResult.exceptions.
 type pbUpdate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *pbTransactionId       `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // as in Execute
@@ -7955,7 +7955,6 @@ func (x *pbUpdate) GetRows() *pbRowUpdate {
 }
 
 // Integers wrap around. Other results are rounded to the nearest element after each operand. A minimum or maximum is NaN if either number is.
-// Fields 1 to 6 and operations 1 to 5 are basic.
 type pbRowUpdate struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Operation   pbRowUpdate_Operation  `protobuf:"varint,1,opt,name=operation,proto3,enum=mcomp.v1.RowUpdate_Operation" json:"operation,omitempty"`
@@ -8067,8 +8066,8 @@ func (x *pbRowUpdate) GetMask() []byte {
 	return nil
 }
 
-// Computes on the elements in [address, address+length), as they were at one instant. Servers before 0.8 answer UNIMPLEMENTED.
-// Fields 1 to 4 and operations 1 to 6 are basic. The other operations need axes.
+// Computes on the elements in [address, address+length), as they were at one instant.
+// The operations from 7 on need axes.
 type pbReduce struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Operation pbReduce_Operation     `protobuf:"varint,1,opt,name=operation,proto3,enum=mcomp.v1.Reduce_Operation" json:"operation,omitempty"`
@@ -9552,7 +9551,7 @@ type pbHolders struct {
 	WaitMs        uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`                // at most 60000
 	Lock          string                 `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`                                   // as in Take
 	MustExist     bool                   `protobuf:"varint,5,opt,name=must_exist,json=mustExist,proto3" json:"must_exist,omitempty"`       // with `lock`: INVALID_ARGUMENT if the node can tell that the name was never used
-	WithWaiters   bool                   `protobuf:"varint,6,opt,name=with_waiters,json=withWaiters,proto3" json:"with_waiters,omitempty"` // also list who waits. Servers before 0.9 ignore this
+	WithWaiters   bool                   `protobuf:"varint,6,opt,name=with_waiters,json=withWaiters,proto3" json:"with_waiters,omitempty"` // also list who waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

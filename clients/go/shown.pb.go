@@ -6,7 +6,7 @@ package mcomp
 type ReasonCode = pbReasonCode
 
 const (
-	ReasonCodeUnspecified    ReasonCode = 0  // the sender gives no code; servers before 0.8 never do
+	ReasonCodeUnspecified    ReasonCode = 0  // the sender gives no code
 	ReasonCodeOther          ReasonCode = 1  // none of the following
 	ReasonCodeDiskFull       ReasonCode = 2  // a write failed for lack of disk space or disk quota
 	ReasonCodeJournalsDiffer ReasonCode = 3  // the nodes' journals are of different times
@@ -29,7 +29,7 @@ type MigrationMode = pbMigrationMode
 const (
 	MigrationModeUnspecified MigrationMode = 0 // the server is too old
 	MigrationModeOff         MigrationMode = 1
-	MigrationModeCompatible  MigrationMode = 2 // only from servers before 0.9
+	MigrationModeCompatible  MigrationMode = 2 // no longer sent
 	MigrationModeFull        MigrationMode = 3
 )
 
@@ -175,7 +175,7 @@ type OperationCount = pbOperationCount
 //	OldDiskMarker              string // if this process was found to have started with an old disk: the file that records it, until that is deleted
 //	UnprotectedStructures      bool // no longer sent
 //	LenientNames               bool // no longer sent
-//	HasTables                  bool // the process can serve tables
+//	HasTables                  bool // always true: servers of 0.9 check it before they create a table
 //	Runner                     string // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 //	DiskBytes                  uint64
 //	DiskFreeBytes              uint64

@@ -25,7 +25,7 @@ const (
 type pbReasonCode int32
 
 const (
-	pbReasonCode_REASON_CODE_UNSPECIFIED     pbReasonCode = 0  // the sender gives no code; servers before 0.8 never do
+	pbReasonCode_REASON_CODE_UNSPECIFIED     pbReasonCode = 0  // the sender gives no code
 	pbReasonCode_REASON_CODE_OTHER           pbReasonCode = 1  // none of the following
 	pbReasonCode_REASON_CODE_DISK_FULL       pbReasonCode = 2  // a write failed for lack of disk space or disk quota
 	pbReasonCode_REASON_CODE_JOURNALS_DIFFER pbReasonCode = 3  // the nodes' journals are of different times
@@ -113,7 +113,7 @@ type pbMigrationMode int32
 const (
 	pbMigrationMode_MIGRATION_MODE_UNSPECIFIED pbMigrationMode = 0 // the server is too old
 	pbMigrationMode_MIGRATION_MODE_OFF         pbMigrationMode = 1
-	pbMigrationMode_MIGRATION_MODE_COMPATIBLE  pbMigrationMode = 2 // only from servers before 0.9
+	pbMigrationMode_MIGRATION_MODE_COMPATIBLE  pbMigrationMode = 2 // no longer sent
 	pbMigrationMode_MIGRATION_MODE_FULL        pbMigrationMode = 3
 )
 
@@ -662,7 +662,7 @@ type pbStatusResult struct {
 	OldDiskMarker           string             `protobuf:"bytes,133,opt,name=old_disk_marker,json=oldDiskMarker,proto3" json:"old_disk_marker,omitempty"`                              // if this process was found to have started with an old disk: the file that records it, until that is deleted
 	UnprotectedStructures   bool               `protobuf:"varint,134,opt,name=unprotected_structures,json=unprotectedStructures,proto3" json:"unprotected_structures,omitempty"`       // no longer sent
 	LenientNames            bool               `protobuf:"varint,135,opt,name=lenient_names,json=lenientNames,proto3" json:"lenient_names,omitempty"`                                  // no longer sent
-	HasTables               bool               `protobuf:"varint,230,opt,name=has_tables,json=hasTables,proto3" json:"has_tables,omitempty"`                                           // the process can serve tables
+	HasTables               bool               `protobuf:"varint,230,opt,name=has_tables,json=hasTables,proto3" json:"has_tables,omitempty"`                                           // always true: servers of 0.9 check it before they create a table
 	Runner                  string             `protobuf:"bytes,150,opt,name=runner,proto3" json:"runner,omitempty"`                                                                   // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 	// The file system with the least free space among those of the state, the journal and the snapshots, and the directory on it; disk_bytes 0 = unknown.
 	DiskBytes     uint64 `protobuf:"varint,151,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
@@ -684,7 +684,7 @@ type pbStatusResult struct {
 	// Why the next start would fail, or a reload is refused: because of mcomp.cfg, or of the certificate, key or CA file. Human-readable; empty if all is well.
 	ConfigProblem      string `protobuf:"bytes,202,opt,name=config_problem,json=configProblem,proto3" json:"config_problem,omitempty"`
 	CertificateProblem string `protobuf:"bytes,203,opt,name=certificate_problem,json=certificateProblem,proto3" json:"certificate_problem,omitempty"`
-	// The next three only on request. They are 0 without TLS, and before 0.8.
+	// The next three only on request. They are 0 without TLS.
 	FileAccessHash   uint32 `protobuf:"varint,204,opt,name=file_access_hash,json=fileAccessHash,proto3" json:"file_access_hash,omitempty"`    // hash of the rights in the last usable mcomp.cfg on the disk, and of the CAs in effect
 	AccessAgeMs      uint64 `protobuf:"varint,205,opt,name=access_age_ms,json=accessAgeMs,proto3" json:"access_age_ms,omitempty"`             // time since either hash changed, or the process started
 	Revocations      uint32 `protobuf:"varint,206,opt,name=revocations,proto3" json:"revocations,omitempty"`                                  // the number of revoked certificates, in effect or on the disk, whichever is lower
