@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import glob
 import multiprocessing
 import os
@@ -11,11 +12,16 @@ import pathlib
 import signal
 import threading
 import unittest
+import unittest.mock
+from collections.abc import Callable
+from typing import Any, ClassVar
 
 import support  # noqa: F401
 from lib import case, txn, wire
 from lib import grid as real
-from lib.waiting import PATIENCE_S
+from lib.journaled import Journaled
+from lib.pairs import segment_data
+from lib.waiting import PATIENCE_S, wait_until
 
 import numpy as np
 
@@ -150,14 +156,124 @@ class DirectReads(unittest.TestCase):
         self.assertEqual(view.sum(), 2 * view.size)
 
 
+@unittest.skipUnless(KEEPS_LOAD_ORDER, "direct reads need x86-64")
 class Journal(unittest.TestCase):
-    def test_reads_go_to_the_server(self):
-        with real.JournaledGrid() as servers, mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid:
-            array = grid.create_region("array", shape=10, dtype="f8").array()
-            before = grid.status(0).read.count
-            self.assertFalse(array.read().any())
-            self.assertGreater(grid.status(0).read.count, before)
-            self.assertRaisesRegex(mcomp.FailedPrecondition, "has a journal", array.memory)
+    """A reader that does not check durability fails no other test. So each way to read is tried while the disk is
+    blocked and the servers are suspended: it must return unchanged rows, and time out for changed ones."""
+
+    # The array's rows have 800 bytes. Each function reads, among others, the element [row, 7].
+    WAYS: ClassVar[dict[str, Callable[[Any, int], Any]]] = {
+        "bytes": lambda a, row: a.grid.read(a.address + 800 * row, 800),
+        "bytes of the region": lambda a, row: a.region.read(800 * (row - 200), 800 * 400),
+        "element": lambda a, row: a[row, 7],
+        "slice": lambda a, row: a[row - 100 : row + 100].read(),
+        "slice in several parts": lambda a, row: a[row - 250 : row + 250].read(),
+        "column": lambda a, row: a[row - 250 : row + 250, 7].read(),
+        "rows": lambda a, row: a[[300, row]],
+        "many rows": lambda a, row: a[np.r_[np.arange(1500) % 300, row]],
+        "parts of rows": lambda a, row: a[[300, row], 5:9],
+        "rows of both nodes": lambda a, row: a[[300, row, 2990]],
+    }
+    UNCHANGED = 400
+
+    def start(self, root):
+        options = {"nodes": 2, "segment_size": "1500KiB", "server": 'max_message = "256KiB"', "migration": "off"}
+        self.real = self.enterContext(Journaled(root=root, **options))
+        self.grid = self.enterContext(mcomp.Grid(self.real.config, timeout=PATIENCE_S))
+        self.table = self.grid.create_region("table", shape=(3000, 100), dtype="i8").array()
+        self.table[...] = 1
+
+    def find_straddling_row(self, node):
+        """Returns a row of this node that starts in the stripe before its element 7, or as near to that as possible."""
+        size, rows = self.grid.config.segment_size, range(2300, 2700) if node else range(1000, 1500)
+        return min(rows, key=lambda row: (self.table.address + 800 * row + 56) % size % 65536)
+
+    @contextlib.contextmanager
+    def suspended(self, client):
+        """Suspends the servers, so that every request of this client times out."""
+        servers = self.real.servers.values()
+        for server in servers:
+            server.kill(signal.SIGSTOP)
+        try:
+            for server in servers:
+                os.waitid(os.P_PID, server.pid, os.WSTOPPED)
+            with unittest.mock.patch.object(client._options, "timeout", 0.01):
+                yield
+        finally:
+            for server in servers:
+                server.kill(signal.SIGCONT)
+
+    def find_direct_ways(self, row):
+        """Returns the ways that can read this row while the servers are suspended."""
+        found = set()
+        with self.suspended(self.grid):
+            for name, read in self.WAYS.items():
+                with contextlib.suppress(mcomp.TimedOut, mcomp.Unavailable):
+                    read(self.table, row)
+                    found.add(name)
+        return found
+
+    def wait_for_direct_reads(self, row):
+        def is_direct():
+            self.table.read()  # connects to both nodes, and verifies the region
+            return self.find_direct_ways(row) == set(self.WAYS)
+
+        wait_until(is_direct, what="direct reads")
+
+    @contextlib.contextmanager
+    def unsynced_write(self, row):
+        """Blocks the disks, and changes the element [row, 7] in memory."""
+        address, stuck = self.table.address + 800 * row + 56, pathlib.Path(self.real.disk, "stuck")
+        node, data = address // self.grid.config.segment_size, os.urandom(8)
+        with wire.Connection(self.real.port(node)) as connection:
+            stuck.touch()
+            try:
+                connection.send("write", 9, address=address, data=data)
+                wait_until(lambda: data in segment_data(f"/dev/shm/mcomp.{self.real.name}.{node}"), what="the write")
+                yield
+            finally:
+                stuck.unlink()
+        self.assertEqual(self.table[row, 7].tobytes(), data)
+
+    def check_with_blocked_disk(self, node):
+        row = self.find_straddling_row(node)
+        self.wait_for_direct_reads(row)
+        with self.unsynced_write(row):
+            self.assertEqual(self.find_direct_ways(self.UNCHANGED), set(self.WAYS))
+            self.assertEqual(self.find_direct_ways(row), set())
+        self.wait_for_direct_reads(row)
+
+    def test_only_durable_rows_are_read_directly(self):
+        self.start('journal = "always"')
+        for node in range(2):
+            self.check_with_blocked_disk(node)
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "has a journal", self.table[:10].memory)
+
+    def test_asyncio_reads_only_durable_rows_directly(self):
+        async def use():
+            async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
+                table = (await grid.region("table")).array()
+                await table.read()
+                with self.unsynced_write(1200), self.suspended(grid):
+                    for read in self.WAYS.values():
+                        await read(table, self.UNCHANGED)
+                    for name, read in self.WAYS.items():
+                        self.assertTrue(grid._may_read_directly(), "an earlier call is still in flight")
+                        with self.subTest(name), self.assertRaises((mcomp.TimedOut, mcomp.Unavailable)):
+                            await read(table, 1200)
+
+        self.start('journal = "always"')
+        asyncio.run(use())
+
+    def test_a_journal_is_switched_on_for_one_node_after_the_other(self):
+        self.start('journal = "off"')
+        self.wait_for_direct_reads(self.UNCHANGED)
+        self.real.root = 'journal = "always"'
+        self.real.write_config()
+        for node in 1, 0:
+            self.real.kill(node)
+            self.real.start(node)
+            self.check_with_blocked_disk(node)
 
 
 if __name__ == "__main__":

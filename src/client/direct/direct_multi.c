@@ -43,6 +43,17 @@ static bool collect_ranges(struct range_group *group, const struct mcomp *grid, 
     return true;
 }
 
+/** Returns true if a power cut would undo nothing that was copied. Check reading.allowed afterwards. */
+static __attribute__((noinline)) bool is_durable(const struct range_group *group)
+{
+    const struct reader *reader = group->reader;
+    for (const struct group_entry *entry = group->entries; entry < group->entries + group->count; entry++)
+        if (!reader_range_is_durable(reader, entry->range->address - reader->first, entry->range->length))
+            return false;
+    copy_fence_after_loads();
+    return true;
+}
+
 /** Copies the group's ranges until a pass finds that none has changed. Returns false if the server must be asked. */
 static bool copy_consistently(struct range_group *group)
 {
@@ -62,7 +73,8 @@ static bool copy_consistently(struct range_group *group)
             same &= outcome == READER_DONE;
         }
         if (same)
-            return atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) == allowed;
+            return (!reader->has_journal || is_durable(group)) &&
+                   atomic_load_explicit(&reader->header->reading.allowed, memory_order_relaxed) == allowed;
     }
     return false;
 }

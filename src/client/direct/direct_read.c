@@ -112,14 +112,16 @@ void direct_reads_update_node(struct mcomp *grid, uint32_t node, uint64_t id, ui
         return;
     LOCK_GUARD(&local->lock);
     struct node_mapping *mapping = find_mapping(grid, node);
-    if (mapping && (mapping->id != id || allowed == 0)) {
-        release_mapping(grid, node, mapping);
-        mapping = NULL;
+    if (mapping && mapping->id == id && allowed != 0) {
+        /* If only the server has changed meanwhile, its Hello response will update the mapping. */
+        struct reader *reader = &mapping->reader;
+        if (reader_accept_token(reader, allowed) ||
+            !(reader_journal_has_changed(reader) || reader_is_deleted(reader, grid->config.grid, node, id)))
+            return;
     }
-    if (mapping) {
-        /* fails if another server has started meanwhile; its Hello response then updates the mapping */
-        (void)reader_accept_token(&mapping->reader, allowed);
-    } else if (allowed != 0 && (mapping = map_node(grid, node, id, allowed))) {
+    if (mapping)
+        release_mapping(grid, node, mapping);
+    if (allowed != 0 && (mapping = map_node(grid, node, id, allowed))) {
         mapping->next = local->mappings;
         local->mappings = mapping;
         set_reader(grid, node, &mapping->reader);
@@ -133,7 +135,8 @@ void direct_reads_revalidate(struct mcomp *grid, uint32_t node)
     struct direct_reads *local = grid->local;
     LOCK_GUARD(&local->lock);
     struct node_mapping *mapping = find_mapping(grid, node);
-    if (mapping && !reader_revalidate(&mapping->reader) && reader_is_deleted(grid->config.grid, node, mapping->id))
+    if (mapping && !reader_revalidate(&mapping->reader) &&
+        reader_is_deleted(&mapping->reader, grid->config.grid, node, mapping->id))
         release_mapping(grid, node, mapping);
 }
 

@@ -28,29 +28,35 @@ MUST_CHECK enum mcomp_status parse_env_flag(const char *variable, bool otherwise
  *  HelloResult.local_reads. */
 void direct_reads_update_node(struct mcomp *grid, uint32_t node, uint64_t id, uint64_t allowed);
 
-static ALWAYS_INLINE bool direct_read_from(const struct reader *reader, uint64_t address, void *buffer, uint64_t length)
+/** Makes one attempt to read from this reader. Fails if the constant `has_journal` differs from the reader's. */
+static ALWAYS_INLINE bool direct_read_from(const struct reader *reader, bool has_journal, uint64_t address,
+                                           void *buffer, uint64_t length)
 {
     uint64_t offset = address - reader->first;
-    return offset < reader->short_read_limit && offset % STRIPE_BYTES <= STRIPE_BYTES - length &&
-           reader_read(reader, offset, length, buffer);
+    return offset < (has_journal ? reader->journaled_read_limit : reader->short_read_limit) &&
+           offset % STRIPE_BYTES <= STRIPE_BYTES - length && reader_read(reader, has_journal, offset, length, buffer);
 }
 
 /** Makes one attempt to read directly. `length` must be a constant of at most READER_SHORT_BYTES. If it returns false,
  *  the buffer is undefined and the caller should try direct_read_with_retries(). */
 static ALWAYS_INLINE bool direct_read(const struct mcomp *grid, uint64_t address, void *buffer, uint64_t length)
 {
-    return address < grid->bytes &&
-           direct_read_from(
-               atomic_load_explicit(&grid->reader[split_guess(&grid->segment, address)], memory_order_acquire), address,
-               buffer, length);
+    if (address >= grid->bytes)
+        return false;
+    const struct reader *reader =
+        atomic_load_explicit(&grid->reader[split_guess(&grid->segment, address)], memory_order_acquire);
+    return __builtin_expect(address - reader->first < reader->short_read_limit, 1)
+               ? direct_read_from(reader, false, address, buffer, length)
+               : direct_read_from(reader, true, address, buffer, length);
 }
 
-/** Like direct_read(), but succeeds only if exactly one node is local and owns the range. Keep this short: for random
- *  reads, the CPU's instruction window limits how many cache misses overlap. */
+/** Like direct_read(), but succeeds only if exactly one node is local, owns the range and has no journal. Keep this
+ *  short: for random reads, the CPU's instruction window limits how many cache misses overlap. */
 static ALWAYS_INLINE bool direct_read_single_node(const struct mcomp *grid, uint64_t address, void *buffer,
                                                   uint64_t length)
 {
-    return direct_read_from(atomic_load_explicit(&grid->only_reader, memory_order_acquire), address, buffer, length);
+    return direct_read_from(atomic_load_explicit(&grid->only_reader, memory_order_acquire), false, address, buffer,
+                            length);
 }
 
 /** Reads any range directly, retrying under concurrent writes. Returns false if the caller must send a request instead,

@@ -11,11 +11,12 @@
 
 /* ---- epochs ---- */
 
-/** Returns the direct-read token in the node's header, or 0 if the node is not local. */
-static uint64_t local_epoch(const struct mcomp *grid, uint32_t node)
+/** Returns the epoch in the node's header, or 0 if the node is not local. It includes the segment's id, because the
+ *  direct-read token starts again in new memory. */
+static ALWAYS_INLINE uint64_t local_epoch(const struct mcomp *grid, uint32_t node)
 {
-    const struct reader *reader = atomic_load(&grid->reader[node]);
-    return reader == &reader_none ? 0 : atomic_load(&reader->header->reading.allowed);
+    const struct layout_header *header = atomic_load(&grid->reader[node])->header;
+    return header->fixed.id + atomic_load(&header->reading.allowed);
 }
 
 void region_io_get_epoch(struct mcomp *grid, uint32_t node, struct region_epoch *epoch)
@@ -93,13 +94,12 @@ enum mcomp_status region_io_check_retry(uint64_t deadline_ns, const char *reason
 bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length,
                            const struct region_epoch *epoch)
 {
-    uint64_t allowed = atomic_load_explicit(&epoch->local, memory_order_relaxed);
-    if (allowed == 0 || !(length == sizeof(uint64_t) ? direct_read(grid, address, buffer, sizeof(uint64_t))
-                                                     : direct_read_with_retries(grid, address, buffer, length)))
+    uint64_t verified = atomic_load_explicit(&epoch->local, memory_order_relaxed);
+    if (verified == 0 || !(length == sizeof(uint64_t) ? direct_read(grid, address, buffer, sizeof(uint64_t))
+                                                      : direct_read_with_retries(grid, address, buffer, length)))
         return false;
-    const struct reader *reader = atomic_load(&grid->reader[split_node(&grid->segment, address)]);
-    /* tokens are never reused, so an unchanged token was also valid during the read */
-    return atomic_load(&reader->header->reading.allowed) == allowed;
+    /* epochs are never reused, so an unchanged epoch was also valid during the read */
+    return local_epoch(grid, split_node(&grid->segment, address)) == verified;
 }
 
 static struct submission build_submission(bool write, uint64_t address, void *data, uint64_t length,

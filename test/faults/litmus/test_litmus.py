@@ -164,6 +164,34 @@ class Litmus(unittest.TestCase):
             limit=2,
         )
 
+    def test_durable_stripe(self) -> None:
+        """A write at position 8, which is never synced, races with reader_read() and reader_stripe_is_durable()."""
+
+        def threads(order: Callable[[str, int], int]) -> list[Thread]:
+            def writer() -> Any:
+                yield store("sequence", 1)
+                yield fence(order("copy_fence_before_stores", RELEASE))
+                yield store("bytes", 1)
+                yield store("recorded", 8)
+                yield store("sequence", 4, order("sequence_end", RELEASE))
+
+            def reader() -> Any:
+                before = yield load("sequence", order("first load", ACQUIRE))
+                if before % 2 or (yield load("recorded")) >= (yield load("durable_limit")):
+                    return None
+                found = yield load("bytes")
+                yield fence(order("copy_fence_after_loads", ACQUIRE))
+                return found if (yield load("sequence")) == before else None
+
+            return [writer, reader]
+
+        self.check(
+            threads,
+            {"sequence": 0, "bytes": 0, "recorded": 0, "durable_limit": 1},
+            lambda _, read: read == 1,
+            ["copy_fence_before_stores", "sequence_end", "first load", "copy_fence_after_loads"],
+        )
+
     def test_captured_page(self) -> None:
         """preserve_page() races with capture_page(). The image must hold the page's value at the cut, 0."""
 

@@ -15,6 +15,7 @@
 #include "fixture.h"
 #include "client/direct/reader.h"
 #include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/journaled.h"
 #include "storage/segment/internal.h"
 #include "txn.h"
 
@@ -35,7 +36,8 @@ static bool reader_map(struct reader *reader, const struct fixture *fixture)
 /* Tries the short read path, then the long one. Returns false if a client would have to send a request instead. */
 static bool reader_try_read(const struct reader *reader, uint64_t offset, uint64_t length, void *buf)
 {
-    if (offset / STRIPE_BYTES == (offset + length - 1) / STRIPE_BYTES && reader_read(reader, offset, length, buf))
+    if (offset / STRIPE_BYTES == (offset + length - 1) / STRIPE_BYTES &&
+        reader_read(reader, reader->has_journal, offset, length, buf))
         return true;
     return reader_read_long(reader, offset, length, buf) == READER_DONE;
 }
@@ -75,9 +77,9 @@ static void resynced_segment_opens_by_original_id(void **state)
     const uint64_t local_id = fixture->segment->info.id, original = local_id + 1;
     atomic_store(&fixture->segment->header->copy.bytes_id, original);
     assert_false(reader_open(&reader, fixture->grid, 1, local_id, false));
-    assert_true(reader_is_deleted(fixture->grid, 1, local_id));
     assert_true(reader_open(&reader, fixture->grid, 1, original, false));
-    assert_false(reader_is_deleted(fixture->grid, 1, original));
+    assert_true(reader_is_deleted(&reader, fixture->grid, 1, local_id));
+    assert_false(reader_is_deleted(&reader, fixture->grid, 1, original));
     reader_close(&reader);
 }
 
@@ -119,6 +121,72 @@ static void restart_restore_and_removal_are_detected(void **state)
     assert_true(can_read(&next, 0, ZERO_BYTE));
     reader_close(&next);
     reader_close(&reader);
+}
+
+/** Gives the segment a new journal, as a server does at its start. */
+static void attach_journal(struct segment *segment)
+{
+    struct err err;
+    assert_int_equal(segment_changes_open(segment, changes_min_capacity(FIXTURE_REDO_BYTES), NULL, &err), MCOMP_OK);
+    segment_journal_attach(segment, 7);
+    segment_journal_allow_reading(segment);
+    (void)segment_changes_start(segment, true);
+}
+
+static void reader_sees_only_durable_stripes(void **state)
+{
+    struct fixture *fixture = *state;
+    struct segment *segment = fixture->segment;
+    struct reader reader;
+    attach_journal(segment);
+    assert_true(reader_map(&reader, fixture));
+    assert_false(can_read(&reader, 0, ZERO_BYTE)); /* the journal does not have all data yet */
+    segment_journal_set_durable(segment, 0);
+    assert_true(can_read(&reader, 0, ZERO_BYTE));
+
+    DONE(segment_write(segment, 0, STRIPE_BYTES, 5, "hello", true));
+    segment_journal_set_durable(segment, segment_changes_end(segment) - 1);
+    assert_false(can_read(&reader, STRIPE_BYTES, "hello"));
+    assert_true(can_read(&reader, 0, ZERO_BYTE));
+    segment_journal_set_durable(segment, segment_changes_end(segment));
+    assert_true(can_read(&reader, STRIPE_BYTES, "hello"));
+
+    struct lane_id id = txn_open(segment, 1);
+    txn_prepare_write(segment, &id, 100, 5, "later", LANE_REASON_NONE);
+    segment_journal_set_durable(segment, segment_changes_end(segment));
+    txn_decide(segment, 0, &id, true);
+    assert_false(can_read(&reader, 100, "later"));
+    segment_journal_set_durable(segment, segment_changes_end(segment));
+    assert_true(can_read(&reader, 100, "later"));
+
+    segment_journal_invalidate(segment); /* as for the changes that a killed server did not journal */
+    assert_false(can_read(&reader, 100, "later"));
+    reader_close(&reader);
+}
+
+static void reader_accepts_only_servers_of_its_kind(void **state)
+{
+    struct fixture *fixture = *state;
+    struct reader plain, journaled;
+    assert_true(reader_map(&plain, fixture));
+    fixture_close(fixture);
+    fixture_open(fixture);
+    attach_journal(fixture->segment);
+    segment_journal_set_durable(fixture->segment, 0);
+    assert_false(reader_check(&plain));
+    assert_false(can_read(&plain, 0, ZERO_BYTE));
+    assert_true(reader_map(&journaled, fixture));
+    assert_true(can_read(&journaled, 0, ZERO_BYTE));
+
+    segment_journal_detach(fixture->segment);
+    fixture_close(fixture);
+    fixture_open(fixture);
+    assert_false(reader_check(&journaled));
+    attach_journal(fixture->segment);
+    assert_true(reader_check(&journaled));
+    assert_false(can_read(&journaled, 0, ZERO_BYTE)); /* the earlier server's position does not count */
+    reader_close(&journaled);
+    reader_close(&plain);
 }
 
 static enum reader_outcome refresh_range(const struct reader *reader, uint64_t offset, char *buf, uint64_t *seen)
@@ -190,7 +258,7 @@ static void reader_allocates_no_pages_after_removal(void **state)
     assert_int_equal(segment_remove(fixture->grid, 1, &err), MCOMP_OK);
     uint64_t left = allocated_bytes(fd);
     assert_true(left < FIXTURE_BYTES);
-    assert_false(reader_read(&reader, 0, 8, buf));
+    assert_false(reader_read(&reader, false, 0, 8, buf));
     assert_int_equal(reader_read_long(&reader, 0, sizeof buf, buf), READER_CHANGED);
     assert_false(reader_revalidate(&reader));
     assert_int_equal(allocated_bytes(fd), left);
@@ -305,7 +373,7 @@ static bool read_with_event(void (*event)(void), bool short_path)
     uint8_t *buf = trap.pages + PAGE_BYTES - READER_SHORT_BYTES / 2;
     assert_int_equal(mprotect(trap.pages + PAGE_BYTES, PAGE_BYTES, PROT_NONE), 0);
     trap.event = event;
-    bool read = short_path ? reader_read(trap.reader, 0, READER_SHORT_BYTES, buf)
+    bool read = short_path ? reader_read(trap.reader, false, 0, READER_SHORT_BYTES, buf)
                            : reader_read_long(trap.reader, 0, READER_SHORT_BYTES, buf) == READER_DONE;
     assert_null(trap.event);
     return read;
@@ -428,6 +496,7 @@ int main(void)
         TEST(restart_restore_and_removal_are_detected),  TEST(multi_range_read_retries_until_stable),
         TEST(reader_allocates_no_pages_after_removal),   TEST(reader_does_not_follow_to_the_next_server),
         TEST(events_during_read_are_detected),           TEST(no_torn_or_stale_reads_while_servers_are_killed),
+        TEST(reader_sees_only_durable_stripes),          TEST(reader_accepts_only_servers_of_its_kind),
     };
     return cmocka_run_group_tests_name("segment-reader", tests, NULL, NULL);
 }
