@@ -25,10 +25,12 @@ from numpy.testing import assert_allclose, assert_array_equal
 
 from lib import c_client, case
 from lib.grid import Grid, program, sanitized
+from lib.journaled import Journaled
 from lib.names import NamesGrid
 from lib.python_client import mcomp
 from lib.tables import OPTIMIZERS, Array, apply_optimizer, check_search, count_floats, export_sorted
 from lib.waiting import PATIENCE_S
+from lib.wire import Connection
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1 << 40))
 NOT_FOUND = 5  # enum mcomp_status
@@ -515,6 +517,25 @@ class Commands(TableCase):
             self.assertEqual(library.mcomp_table_top_k(*search), NOT_FOUND)
             library.mcomp_table_close(handle)
             library.mcomp_close(client.handle)
+
+
+class Journal(unittest.TestCase):
+    """Balancing two blocks journals only the rows that move, which must be enough for a replay."""
+
+    def test_filling_a_table_journals_few_bytes(self) -> None:
+        ids = np.random.default_rng(SEED).permutation(4000)
+        rows = np.random.default_rng(SEED).standard_normal((len(ids), 256), "f4")
+        with Journaled(segment_size="8MiB") as real:
+            with mcomp.Grid(real.config, timeout=PATIENCE_S) as grid, Connection(real.port()) as node:
+                table = grid.table("table", 256)
+                for part in np.split(ids, 20):
+                    table[part] = rows[part]
+                # It is about 5 in such a small grid, and about 20 if whole blocks are stored.
+                self.assertLess(node.call("status")["node_status"]["journal_used"] / rows.nbytes, 12)
+            real.cut_power(0)
+            real.start()
+            with mcomp.Grid(real.config, timeout=PATIENCE_S) as grid:
+                assert_array_equal(grid.table("table", 256)[ids], rows[ids])
 
 
 if __name__ == "__main__":

@@ -237,6 +237,31 @@ static void test_allow_in_a_full_cache(void **state)
 }
 
 /** A grown region holds more entries, and clients that use the old length are told to look it up again. */
+/* An entry moves within its block only to fill the hole of one that has left. */
+static void test_equal_entries_stay_in_place(void **state)
+{
+    static const char text[1001] = {[0 ... 999] = 'x'};
+    static const uint8_t *positions[SMALL_REGION / 1000];
+    const uint8_t *blocks = region_block(&region, 0);
+    char key[16];
+    unsigned left = 0, shifted = 0;
+    (void)state;
+    for (unsigned count = 0; snprintf(key, sizeof key, "%04u", count) > 0 && put(key, text, 0, NOW_US) == DICT_DONE;
+         count++) {
+        for (unsigned i = 0; i <= count; i++) {
+            struct dict_entry entry;
+            assert_int_equal(snprintf(key, sizeof key, "%04u", i), 4);
+            assert_int_equal(region_get(&region, key, 4, NOW_US, &entry), DICT_DONE);
+            if (i < count && (entry.key - blocks) / DICT_BLOCK_BYTES != (positions[i] - blocks) / DICT_BLOCK_BYTES)
+                left++;
+            else if (i < count && entry.key != positions[i])
+                shifted++;
+            positions[i] = entry.key;
+        }
+    }
+    assert_in_range(shifted, 1, left);
+}
+
 static void test_grown_region(void **state)
 {
     static const char text[1001] = {[0 ... 999] = 'x'};
@@ -317,6 +342,7 @@ int main(void)
                                        TEST(test_sum_stays_finite),
                                        TEST(test_allow),
                                        TEST(test_allow_in_a_full_cache),
+                                       TEST(test_equal_entries_stay_in_place),
                                        TEST(test_grown_region),
                                        TEST(test_chain_with_a_cycle),
                                        TEST(test_headers)};
