@@ -58,7 +58,7 @@ def check(*command: str) -> bool:
     """Returns True if the command succeeds. Otherwise prints its output in one piece, since tools run in parallel."""
     done = run(*command, capture_output=True, text=True)
     if done.returncode:
-        print(done.stdout + ("" if command[0] == "clang-tidy" else done.stderr), end="", flush=True)
+        print(done.stdout + ("" if command[0].startswith("clang-tidy") else done.stderr), end="", flush=True)
     return done.returncode == 0
 
 
