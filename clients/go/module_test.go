@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// test/clients/CMakeLists.txt lists these tests by name.
 //go:build !race
 
 package mcomp

@@ -205,7 +205,7 @@ static bool print_last_axis(struct printer *printer, uint64_t shown, bool is_abr
     for (uint64_t i = 0; i < shown; i++) {
         if (is_abridged && i == SELECTION_EDGE_ITEMS)
             padding = print_word(printer, "...", 3, padding + 1);
-        rewind(printer->word);
+        (void)fseek(printer->word, 0, SEEK_SET);
         printer->next = visit(printer, printer->array->tree, 0, printer->next);
         if (fflush(printer->word) != 0 || ferror(printer->word))
             return false;

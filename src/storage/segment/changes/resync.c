@@ -73,7 +73,7 @@ struct stripe_checksum stripe_compute_checksum(const struct segment *segment, ui
     const uint8_t *counters = (const uint8_t *)&segment->preserve.writes[offset / PAGE_BYTES];
     unsigned __int128 sum = hash_data(segment, stripe, key, words);
     sum = nh_hash_update(sum, counters, length / PAGE_BYTES * sizeof(struct layout_writes),
-                         words->word + STRIPE_BYTES / sizeof(uint64_t));
+                         &words->word[STRIPE_BYTES / sizeof(uint64_t)]);
     return (struct stripe_checksum){key, {(uint64_t)sum, (uint64_t)(sum >> 64)}};
 }
 

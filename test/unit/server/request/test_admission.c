@@ -99,7 +99,7 @@ static struct wire_part part_of(enum area area, enum path path)
 {
     if (area == DIRECTORY)
         return (struct wire_part){SEGMENT_BYTES - REGION_BYTES, REGION_BYTES - STRIPE_BYTES, 100};
-    return (struct wire_part){area * AREA_BYTES + path * REGION_BYTES, REGION_BYTES, area * PATHS + path};
+    return (struct wire_part){area * AREA_BYTES + path * REGION_BYTES, REGION_BYTES, (unsigned)area * PATHS + path};
 }
 
 static void create_structure(const struct test_node *test, enum area area, enum path path)
