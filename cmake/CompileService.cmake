@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # usage: cmake -DPROTOC_C=PROGRAM -DROOT=DIRECTORY -DPROTO=PATH/NAME.proto -P CompileService.cmake
 #
-# Writes NAME.pb-c.c, NAME.pb-c.h and NAME.descriptor.inc to the current directory.
+# Writes NAME.pb-c.c, NAME.pb-c.h and NAME.descriptor to the current directory.
 get_filename_component(name ${PROTO} NAME_WE)
 
 # protobuf-c's strings end at the first NUL, which a key may contain. So its code is generated from a copy in which each string is bytes. The two have the
@@ -22,13 +22,10 @@ if(NOT failed)
   file(WRITE ${name}.pb-c.h "${code}")
 endif()
 
-# The original file's FileDescriptorSet, as the elements of a C array. It includes the comments, which tools show to their users.
+# The original file's FileDescriptorSet, for #embed. It includes the comments, which tools show to their users.
 if(NOT failed)
   execute_process(COMMAND ${PROTOC_C} --proto_path=${ROOT} --include_source_info --descriptor_set_out=${name}.descriptor ${PROTO} RESULT_VARIABLE failed)
 endif()
 if(failed)
   message(FATAL_ERROR "cannot compile ${PROTO}")
 endif()
-file(READ ${name}.descriptor bytes HEX)
-string(REGEX REPLACE "(..)" "0x\\1,\n" bytes "${bytes}")
-file(WRITE ${name}.descriptor.inc "${bytes}")

@@ -15,11 +15,11 @@ target_link_libraries(mcomp_proto PUBLIC PkgConfig::PROTOBUF_C)
 install(FILES mcomp.proto snapshot.proto DESTINATION ${CMAKE_INSTALL_DATADIR}/mcomp/proto)
 install(FILES mcomp/api/v1/api.proto DESTINATION ${CMAKE_INSTALL_DATADIR}/mcomp/proto/mcomp/api/v1)
 
-# The gRPC services of mcompd. Each gets C messages, and its descriptor as a list of bytes for reflection.
+# The gRPC services of mcompd. Each gets C messages, and its descriptor for reflection.
 set(services mcomp/api/v1/api grpc/health/v1/health grpc/reflection/v1/reflection)
 foreach(path ${services})
   get_filename_component(name ${path} NAME)
-  set(made ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.c ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.h ${CMAKE_CURRENT_BINARY_DIR}/${name}.descriptor.inc)
+  set(made ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.c ${CMAKE_CURRENT_BINARY_DIR}/${name}.pb-c.h ${CMAKE_CURRENT_BINARY_DIR}/${name}.descriptor)
   add_custom_command(
     OUTPUT ${made}
     COMMAND ${CMAKE_COMMAND} "-DPROTOC_C=${PROTOC_C}" -DROOT=${CMAKE_CURRENT_SOURCE_DIR} -DPROTO=${path}.proto

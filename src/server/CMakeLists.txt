@@ -19,6 +19,7 @@ mcomp_part(server . conn council gateway gateway/http2 gateway/methods gateway/m
 # protoc-c initializes a oneof whose first field is bytes with {0}.
 file(GLOB_RECURSE gateway_sources CONFIGURE_DEPENDS gateway/*.c)
 set_source_files_properties(${gateway_sources} PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
+set_property(SOURCE gateway/methods/reflection.c APPEND PROPERTY COMPILE_OPTIONS --embed-dir=${PROJECT_BINARY_DIR}/proto)
 add_executable(mcompd main.c)
 target_link_libraries(mcompd PRIVATE mcomp_server mcomp_flags)
 install(TARGETS mcompd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

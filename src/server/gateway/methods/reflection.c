@@ -13,13 +13,13 @@
 
 /* Each is a FileDescriptorSet with one file, which has one service and imports nothing. */
 static const uint8_t api_descriptors[] = {
-#include "api.descriptor.inc"
+#embed "api.descriptor"
 };
 static const uint8_t health_descriptors[] = {
-#include "health.descriptor.inc"
+#embed "health.descriptor"
 };
 static const uint8_t reflection_descriptors[] = {
-#include "reflection.descriptor.inc"
+#embed "reflection.descriptor"
 };
 
 static const struct {
