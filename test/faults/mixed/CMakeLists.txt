@@ -16,7 +16,8 @@ endfunction()
 
 mixed_test(integration-mixed_short --seed 25 --seconds 0 --steps 0 --durability journal-always --no-upgrade
   --actions change_key put_keys expire_keys put_jobs finish_jobs append transact toggle_lock
-  --first update_array update_strided update_table write_concurrently put_burst reduce_array pace_writer verify_snapshot cut_power restore_grid)
+  --first update_array update_strided update_table write_concurrently put_burst reduce_array pace_writer verify_snapshot
+  read_directly cut_power read_directly restore_grid read_directly)
 mixed_test(integration-mixed_short_memory --seed 25 --seconds 0 --steps 0 --durability snapshots --no-upgrade
   --actions update_table update_strided read_directly --first read_table use_label update_table use_label read_directly)
 mixed_test(integration-mixed_short_copies --seed 25 --seconds 0 --steps 0 --durability two-copies --no-upgrade

@@ -110,7 +110,7 @@ def count_served_reads(run: Scenario) -> int:
     return sum(run.client.status(node).read.count for node in range(run.cluster.setup.nodes))
 
 
-@action(5, is_data=True, when=lambda cluster: not cluster.setup.has_journal and not cluster.setup.has_copies)
+@action(5, is_data=True, when=lambda cluster: not cluster.setup.has_copies)
 def read_directly(run: Scenario) -> None:
     """One client lasts for the whole run, so its mappings outlive servers, machines and restores."""
     if not (name := pick_array(run)):
