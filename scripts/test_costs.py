@@ -14,7 +14,7 @@ import sys
 from test_report import read_step
 
 COSTS = pathlib.Path(__file__).resolve().parents[1] / "test" / "costs"
-BUDGET_S = 4800  # 45 minutes on two cores, which are not busy all of the time
+BUDGET_S = 5400  # 45 minutes on two cores
 STEPS = "quick install build rest build-asan asan build-tsan tsan tidy format lint cluster debian".split()
 REMAINDER = "-"
 HEADER = f"""\

@@ -431,6 +431,7 @@ class Memory(unittest.TestCase):
             self.assertLess(peak_kib, 64 << 10)
         return output
 
+    @case.only_in_full_runs
     def test_a_narrow_table_needs_little_memory(self):
         """Its ids alone have more than 64 MiB."""
         count = 80000

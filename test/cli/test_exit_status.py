@@ -210,6 +210,7 @@ class ExitStatus(unittest.TestCase):
         tested = {max((name for name in names if f"{line} ".startswith(f"{name} ")), key=len) for _, line in ROWS}
         self.assertEqual(tested, set(names))
 
+    @case.only_in_full_runs
     def test_one_copy(self) -> None:
         grid = Grid(**GRID)
         certificates = self.start(grid)

@@ -64,7 +64,9 @@ set_property(TEST clients-array_sums-long APPEND PROPERTY LABELS long)
 
 set(python_waits test_array test_interrupts test_pair test_snapshots) # for half of the time, mostly for time-outs: beside the others
 set(python_compute test_array_axes test_array_concurrency test_array_model test_array_offload test_array_tables test_array_writes)
-mcomp_client_test(python python ${MCOMP_PYTHON} tests --except test_array_basics test_django ${python_waits} ${python_compute})
+set(python_stress test_bursts test_call_order test_contention test_job_processes)
+mcomp_client_test(python-stress python ${MCOMP_PYTHON} tests ${python_stress})
+mcomp_client_test(python python ${MCOMP_PYTHON} tests --except ${python_stress} test_array_basics test_django ${python_waits} ${python_compute})
 mcomp_client_test(python-compute python ${MCOMP_PYTHON} tests ${python_compute})
 mcomp_client_test(python-arrays python ${MCOMP_PYTHON} tests test_array_basics)
 mcomp_client_test(python-newest python ${CMAKE_CURRENT_SOURCE_DIR}/newest_python)
@@ -72,8 +74,13 @@ mcomp_client_test(python-waits python ${MCOMP_PYTHON} tests ${python_waits})
 mcomp_client_test(python-django python ${MCOMP_PYTHON} tests test_django)
 mcomp_client_test(python-install python ${MCOMP_PYTHON} tests test_package.Sources test_package.OtherSystems.test_pip_installs_it_without_a_registry)
 mcomp_client_test(python-takeover python ${MCOMP_PYTHON} tests test_takeover)
-mcomp_client_test(node node ${CMAKE_SOURCE_DIR}/clients/node/test/run)
-mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run package plugins)
+set(node_stress bursts contention lifetime limits memory order)
+file(GLOB node_files CONFIGURE_DEPENDS RELATIVE ${CMAKE_SOURCE_DIR}/clients/node/test ${CMAKE_SOURCE_DIR}/clients/node/test/*.test.ts)
+list(TRANSFORM node_files REPLACE "\\.test\\.ts$" "")
+list(REMOVE_ITEM node_files ${node_stress})
+mcomp_client_test(node node ${CMAKE_SOURCE_DIR}/clients/node/test/run ${node_files})
+mcomp_client_test(node-stress node ${CMAKE_SOURCE_DIR}/clients/node/test/run ${node_stress})
+mcomp_client_test(node-install node ${CMAKE_SOURCE_DIR}/clients/node/test/run plugins)
 mcomp_client_test(node-takeover node ${CMAKE_SOURCE_DIR}/clients/node/test/run takeover)
 
 set(go_test go test -count=1 -timeout=1700s)
@@ -89,7 +96,7 @@ mcomp_client_test(pytorch-short python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DI
 
 # These build or analyze a whole client again. The one for Go also vets all packages.
 mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath|OwnMessages)$" ./...)
-mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install)
+mcomp_client_test(node-install-long node ${CMAKE_SOURCE_DIR}/clients/node/test/run git_install package)
 mcomp_client_test(python-install-long python ${MCOMP_PYTHON} tests test_package.Package test_package.OtherSystems)
 mcomp_client_test(packages node ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 mcomp_client_test(pytorch python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py)
@@ -97,6 +104,9 @@ mcomp_client_test(python-free-threaded python ${CMAKE_CURRENT_SOURCE_DIR}/free_t
 set_property(TEST clients-go-install-long clients-node-install-long clients-python-install-long clients-packages clients-pytorch
   clients-python-free-threaded APPEND PROPERTY LABELS long)
 set_tests_properties(clients-pytorch clients-pytorch-short PROPERTIES RESOURCE_LOCK clients-pytorch) # they install into the same cache
+
+# Cheaper tests in CI cover the ordinary use of what these stress.
+set_property(TEST clients-python-stress clients-node-stress clients-many_queues clients-reconnect APPEND PROPERTY LABELS long)
 
 # Stock gRPC clients.
 foreach(language Python Go Java Rust Grpcurl)

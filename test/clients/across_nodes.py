@@ -132,6 +132,7 @@ class AcrossNodes(unittest.TestCase):
         with ReplicatedGrid(segment_size="32MiB") as grid:
             self.run_all(grid, take_over)
 
+    @case.only_in_full_runs
     def test_journals(self) -> None:
         def cut_power(node: int) -> None:
             grid.cut_power(node)

@@ -303,6 +303,7 @@ class TwoGrids(Scenario):
         self.assert_command_fails(text, "--connect", patient_url(*tunnels), "snapshot", "list")
         self.close()
 
+    @case.only_in_full_runs
     def test_backup_redirects_to_the_twin(self) -> None:
         (self.directory / "clients" / "hosts").write_text("127.0.0.2 inside\n")
         grid, twin = self.start(ReplicatedGrid, hidden=True), self.start_twin()
@@ -328,6 +329,7 @@ class TwoGrids(Scenario):
         self.add()
         self.close()
 
+    @case.only_in_full_runs
     def test_outdated_server_is_no_other_grid(self) -> None:
         grid = self.start(nodes=2)
         grid.kill(1, signal.SIGTERM)
@@ -400,6 +402,7 @@ class TwoCopies(Scenario):
         self.add()
         self.close()
 
+    @case.only_in_full_runs
     def test_tunnels(self) -> None:
         grid = self.start(ReplicatedGrid, hidden=True)
         tunnels = [self.forward(grid.address(node, side)[1]).address for side in (HOME, SECOND) for node in range(3)]
@@ -410,6 +413,7 @@ class TwoCopies(Scenario):
         self.add()
         self.close()
 
+    @case.only_in_full_runs
     def test_replaced_machine(self) -> None:
         """The other servers are only reloaded."""
         grid = self.start(ReplicatedGrid, tls=True)
@@ -451,6 +455,7 @@ class TwoCopies(Scenario):
         self.add(0)
         self.close()
 
+    @case.only_in_full_runs
     def test_name_moves_while_the_backup_responds(self) -> None:
         grid = self.start(ReplicatedGrid)
         old = self.forward(grid.port(1), host="127.0.0.2", port=next(FIXED_PORTS))
@@ -463,6 +468,7 @@ class TwoCopies(Scenario):
         self.add()
         self.close()
 
+    @case.only_in_full_runs
     def test_two_nodes_on_one_disk_list_one_copy(self) -> None:
         grid = self.start(LoopbackHosts, own_disks=True, snapd=True, snapshot="interval = 0 copies = 1")
         self.succeed("open", grid.config)
@@ -488,6 +494,7 @@ class TwoCopies(Scenario):
     def test_snapshot_outlasts_the_leaders_server(self) -> None:
         self.check_snapshot_outlasts(lambda: self.grid.processes[0, HOME].kill(signal.SIGTERM))
 
+    @case.only_in_full_runs
     def test_snapshot_outlasts_the_leaders_shutdown(self) -> None:
         def stop() -> None:
             self.grid.snapshot_processes[0, HOME].kill(signal.SIGTERM)

@@ -109,6 +109,7 @@ class DistinctNames(unittest.TestCase):
             lines = done.stdout.decode().splitlines()
         return ["refused" if REFUSAL.search(line) else line for line in lines]
 
+    @case.only_in_full_runs
     def test_random_names(self) -> None:
         valid, derived = draw_uses()
         # The first use precedes any connection.

@@ -155,6 +155,7 @@ class Growth(unittest.TestCase):
         self.programs[0].run("clear")
         self.assertEqual(len(self.admin.dict("d")), 0)
 
+    @case.only_in_full_runs
     def test_each_client_creates_and_drops_a_split_dictionary(self) -> None:
         self.start(Grid(nodes=2, segment_size=K))
         lengths = set()
@@ -266,6 +267,7 @@ class Growth(unittest.TestCase):
             program.run("drop", f"{program.name}-{node}")
             self.assertEqual(self.admin.read(address, 128), bytes(128))
 
+    @case.only_in_full_runs
     def test_added_node_with_tls_and_a_connection_string(self) -> None:
         self.start(Grid(nodes=2, segment_size=K, tls=True), "url")
         self.check_added_node()

@@ -154,6 +154,7 @@ class NoSpace(unittest.TestCase):
 
 
 class LargeValues(unittest.TestCase):
+    @case.only_in_full_runs
     def test_new_structures_grow_for_them(self) -> None:
         grid = self.enterContext(Grid(nodes=1, segment_size="64MiB", tls=False))
         longest, long, call = b"ab" * ((2 << 20) - 2048), "x" * (1 << 20) + "y", scenario.operation

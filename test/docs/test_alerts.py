@@ -221,6 +221,7 @@ class Alerts(unittest.TestCase):
         servers[2].set(copies_differ=then(0, 1, 80))
         self.check(servers, {10: (), 25: ("McompCopiesDiffer",), 85: ()})
 
+    @case.only_in_full_runs
     def test_a_backup_has_no_journal(self):
         servers = grid_of_two()
         servers[2].set(disks=then(2, 1, 100))
@@ -297,6 +298,7 @@ class Alerts(unittest.TestCase):
         }
         self.check(servers, {25: (), 40: ()})
 
+    @case.only_in_full_runs
     def test_what_concerns_all_nodes_is_told_once(self):
         for figures, name in (
             ({"certificate_remaining_seconds": 86400}, "McompCertificateEnds"),

@@ -235,7 +235,7 @@ mcomp_integration_test(grpc_transact 1800 address)
 mcomp_integration_test(grpc_bank 1800)
 mcomp_integration_test(grpc_names 1800)
 mcomp_integration_test(grpc_tables 1800 address)
-mcomp_integration_test(tables 1800 address)
+mcomp_integration_test(tables 1800)
 mcomp_integration_test(table_faults 1800)
 
 # mcomp_some_integration_tests(NAME FILE TLS WORDS...): runs the tests of test_FILE.py whose names contain one of the words, as integration-NAME.
@@ -282,6 +282,8 @@ if(MCOMP_SANITIZE STREQUAL thread)
     more_connections clients_that_leave)
 elseif(MCOMP_SANITIZE) # AddressSanitizer: damaged, rejected or malformed input. The other tests of these files mostly kill and start processes.
   mcomp_some_integration_tests(grpc_dictionaries grpc_dictionaries 0 random_calls page_token)
+  mcomp_some_integration_tests(tables tables 0 .Model. bad_input overflows another_description do_not_mix damaged_description save_load pickled_files)
+  set_property(TEST integration-tables APPEND PROPERTY ENVIRONMENT MCOMP_TEST_IO_THREADS=2)
   mcomp_some_integration_tests(join join 0 wrong_addresses rights_follow)
   mcomp_some_integration_tests(names_regions names_regions 0 .Names.)
   mcomp_some_integration_tests(lost lost 0 damaged cannot_be_read each_choice upgrade wrong_use StateDirectory)
@@ -331,10 +333,17 @@ if(NOT MCOMP_SANITIZE)
 endif()
 
 mcomp_long_under(address integration shrink migration reshaped regions names_client rights restore_part endings serve clients jobs_library grpc_rights
-  differentials durable_pair cache_growth logs basics dict_library shrunk destructive_calls)
+  differentials durable_pair cache_growth logs basics dict_library shrunk destructive_calls burst_library web grpc_jobs protection long_values)
 # production_bank runs the threads of the journal, replication, the council, migration and TLS.
 mcomp_long_under(thread integration cache_growth shrink journal durable_grid council migration_load split join tls restart long_values prepared_steps
-  jobs_library web grpc_rights damaged_files logs basics dict_library several_steps hostile basics_tls)
+  jobs_library web grpc_rights damaged_files logs basics dict_library several_steps hostile basics_tls protection)
+
+# These combine features that each have a test of their own in CI.
+if(NOT MCOMP_SANITIZE)
+  foreach(name names_recovery names_migration names_table_nodes many_tenants grown_images past_incidents)
+    set_property(TEST integration-${name} APPEND PROPERTY LABELS long)
+  endforeach()
+endif()
 
 foreach(name snapd restart transactions_hostile split split_large migration migration_large)
   if(TEST integration-${name})

@@ -167,6 +167,8 @@ class GoldenTests:
         self.start("copies/stopped", memory=True, since="0.2")
 
     def test_council_and_journals_after_a_kill(self) -> None:
+        if case.is_short_run() and self.release not in ("0.4", releases.LAST):  # the oldest and newest with such files
+            self.skipTest("runs in scripts/test long")
         self.start("copies/killed", memory=False, since="0.4")
 
 

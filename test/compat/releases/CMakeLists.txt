@@ -21,7 +21,7 @@ foreach(module ${modules})
   set_tests_properties(released-sample-${language} released-tests-${language} PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
     ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
   set_property(TEST released-tests-${language} APPEND PROPERTY LABELS released-tests long)
-  if(language MATCHES "^(go|javascript)$") # these compile the whole client again
+  if(NOT language STREQUAL python) # the others compile the tests or the whole client again
     set_property(TEST released-sample-${language} APPEND PROPERTY LABELS long)
   endif()
 endforeach()

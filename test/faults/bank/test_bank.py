@@ -105,6 +105,7 @@ class Bank(unittest.TestCase):
     def test_pages_while_servers_and_snapshot_processes_are_killed(self):
         bank.run(kind="pages", clients=CLIENTS // 4, rounds=case.scale(60, 6), kill_every=8, seed=SEED, segment_size=2 * bank.MIB)
 
+    @case.only_in_full_runs
     def test_pages_with_a_tiny_limit_while_processes_are_killed_and_stopped(self):
         rounds = case.scale(36, 6)
         campaign = bank.run(kind="pages", clients=CLIENTS // 2, rounds=rounds, kill_every=3, stop_every=5, seed=SEED, segment_size=16 * bank.MIB, **bank.PACED)

@@ -15,7 +15,7 @@ mcomp_add_test(simulation-rounds sim_rounds)
 mcomp_add_test(simulation-transactions sim_txn)
 mcomp_add_test(simulation-copies sim_copies)
 set_tests_properties(simulation-rounds simulation-transactions simulation-copies PROPERTIES TIMEOUT 1800 LABELS faults/simulation)
-mcomp_long_under(address simulation transactions)
+mcomp_long_under(address simulation transactions rounds)
 
 # A simulation that finds nothing proves nothing: each mistake that can be built in must be found, most of them within a few hundred seeds. The seeds are
 # the same in every build.

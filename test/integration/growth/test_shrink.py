@@ -105,6 +105,7 @@ class FullGrid(ShrinkTestCase):
         self.assertEqual(len(first), 0)
         self.assertGreaterEqual(len(fill(self.client.dict("second"))), 0.9 * len(keys))
 
+    @case.only_in_full_runs
     def test_cleared(self):
         self.check(lambda values: values.clear())
 

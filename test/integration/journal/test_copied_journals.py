@@ -268,6 +268,7 @@ class OneCopy(unittest.TestCase):
 
 
 class TwoCopies(unittest.TestCase):
+    @case.only_in_full_runs
     def test_only_two_old_journals_are_refused(self):
         machines = 0, 1, 2
         with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:
@@ -330,6 +331,7 @@ class TwoCopies(unittest.TestCase):
             accept(grid)
             self.assertEqual(values(grid, 1), [1])
 
+    @case.only_in_full_runs
     def test_node_that_serves_two_old_journals_stops_when_a_witness_starts(self):
         with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:
             pair = [grid.journal(0, side) for side in (HOME, SECOND)]
@@ -352,6 +354,7 @@ class TwoCopies(unittest.TestCase):
             accept(grid)
             self.assertEqual(values(grid, 1), [0])
 
+    @case.only_in_full_runs
     def test_journal_that_is_older_than_its_state_file_is_compared_too(self):
         with DurableGrid(root='journal = "always"\njournal_reserve = false', snapd=True) as grid:
             pair = [grid.journal(0, side) for side in (HOME, SECOND)]

@@ -164,6 +164,7 @@ class OneInstant(unittest.TestCase):
                 r"(?m)^hint +memory +node 0 lost its own, and went back to .* with all nodes",
             )
 
+    @case.only_in_full_runs
     def test_power_cut_during_a_snapshot_or_a_restore(self) -> None:
         with PowerCutGrid() as grid:
             for number, command in enumerate(

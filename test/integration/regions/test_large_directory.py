@@ -250,6 +250,7 @@ class Enlarging(DirectoryTestCase):
         self.client.write(61 * MIB, b"\0")
         self.wait_until_enlarged()
 
+    @case.only_in_full_runs
     def test_all_processes_need_the_setting(self) -> None:
         self.start(NamesPairs, nodes=3, users=USERS, max_regions=None)
         self.client.dict("shop")["key"] = 1

@@ -78,6 +78,7 @@ class SkewedGrid(DurableGrid):
 
 
 class Past(unittest.TestCase):
+    @case.only_in_full_runs
     def test_moments_before_and_after_takeovers(self) -> None:
         with DurableGrid(snapd=True) as grid:
             moments = {"first": write_as_home_process(grid, "first")}

@@ -934,6 +934,7 @@ class Gateways(unittest.TestCase):
 
 
 class WaitingReaders(unittest.TestCase):
+    @case.only_in_full_runs
     def test_a_reader_of_a_log_fails_when_its_right_is_withdrawn(self) -> None:
         """The reader fails immediately, not at the next entry."""
         with Grid(segment_size="8MiB", tls=True, start=False) as grid:

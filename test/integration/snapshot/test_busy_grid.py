@@ -104,6 +104,7 @@ class OneCopy(unittest.TestCase):
 
         repeat_if_stalled(self, 0.5, attempt)
 
+    @case.only_in_full_runs
     def test_scattered_writes(self):
         self.fill()
         self.assert_snapshots_succeed(lambda: self.bench("write"))

@@ -71,6 +71,7 @@ class Resizing(unittest.TestCase):
         self.assertEqual(grid.mcomp("read", 16 * SCALE * MIB, 19, "--raw").stdout, b"data without a name")
         self.assertNotIn("extends", grid.mcomp("doctor", check=False).stdout.decode())
 
+    @case.only_in_full_runs
     def test_snapshot(self) -> None:
         file = os.path.join(self.grid.path("snapshots"), take(self.grid)["take_snapshot"]["file"])
         for nodes, size in SHAPES:

@@ -209,6 +209,7 @@ class Cluster(ChartCase):
         objects["Role/mcomp-setup.grid"]["rules"][0]["verbs"].remove("get")
         self.assert_refused(objects, "(?s)/prefix/api/v1/.*403")
 
+    @case.only_in_full_runs
     def test_a_busy_api_is_retried_and_an_incomplete_response_is_refused(self) -> None:
         self.api.failures = [429, 503, 200]
         self.assert_refused(render(), "not valid JSON")
@@ -224,6 +225,7 @@ class Cluster(ChartCase):
     def add_active_lines(self, *lines: str) -> None:
         self.api.objects["grid/configmaps/mcomp-active"]["data"]["mcomp.cfg"] += "\n".join(("", *lines, ""))
 
+    @case.only_in_full_runs
     def test_read_leases_are_opt_in_and_an_existing_grid_keeps_them(self) -> None:
         objects = render()
         for _ in ("installation", "upgrade"):
@@ -234,6 +236,7 @@ class Cluster(ChartCase):
         self.assertEqual(self.deploy_switches(objects), "")
         self.assertEqual(self.deploy_switches(render(readLease=True)), "read_lease=true")
 
+    @case.only_in_full_runs
     def test_retired_settings_are_dropped_and_old_values_are_accepted(self) -> None:
         self.deploy(objects := render())
         self.add_active_lines('defaults = "0.8"', 'migration = "full"', "protect_structures = yes")
@@ -248,6 +251,7 @@ class Cluster(ChartCase):
         self.deploy(render())
         self.assert_refused(render(config={"no_such_setting": 1}), "unknown key.*no_such_setting")
 
+    @case.only_in_full_runs
     def test_old_values_undo_no_revocation(self) -> None:
         users = {"blog": {"names": "blog:*", "quota": "1MiB"}}
         first = self.render_online(users=users)
@@ -273,6 +277,7 @@ class Cluster(ChartCase):
         self.assertIn("grid/mcomp-user-app/user.crt", renewed)
         self.assertNotIn("grid/mcomp-admin/user.crt", renewed)
 
+    @case.only_in_full_runs
     def test_forgotten_values_are_refused(self) -> None:
         defaults = render()
         for values, message in (

@@ -66,6 +66,7 @@ class Plugin(Checks):
             disk.flush()
             self.fails(errno.EINVAL, disk.read, 3 * K - 1, 2)
 
+    @case.only_in_full_runs
     def test_many_requests_at_once_on_many_connections(self):
         with three_nodes() as grid, serve(grid) as nbdkit:
             disks = [Disk(nbdkit) for _ in range(4)]

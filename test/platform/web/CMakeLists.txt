@@ -8,3 +8,4 @@ mcomp_add_test(web-arrays ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_array
 mcomp_add_test(web-claims ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_claims.py)
 set_tests_properties(web-layout web-text web-page web-arrays web-claims PROPERTIES TIMEOUT 1800 LABELS platform/web
   ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=1770;${python_environment}")
+set_property(TEST web-claims APPEND PROPERTY LABELS long)
