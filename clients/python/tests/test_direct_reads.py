@@ -275,6 +275,22 @@ class Journal(unittest.TestCase):
             self.real.start(node)
             self.check_with_blocked_disk(node)
 
+    def test_a_view_follows_its_node_into_replayed_memory(self):
+        self.start('journal = "off"')
+        view = self.table[:10].memory()
+        self.real.root = 'journal = "always"'
+        self.real.write_config()
+        for node in range(2):
+            self.real.kill(node)
+            self.real.start(node)
+        wait_until(lambda: self.real.mcomp("--json", "status").stdout.count(b'"journal": "whole"') == 2)
+        self.real.cut_power(0)
+        self.real.start(0)
+        self.assertEqual(self.table[0, 0], 1)
+        self.table[0, 0] = 3
+        self.assertEqual(view[0, 0], 3)
+        self.check_with_blocked_disk(0)
+
 
 if __name__ == "__main__":
     case.main()
