@@ -25,7 +25,9 @@
 
 /** Runs its body with a timeout that must expire for some requests but not for others. If `done` is false afterwards and the machine has stalled, repeats
  *  the body with a longer timeout. The body must assert everything that does not depend on time. */
-#define GROWING_TIME_OUT(ms, done) for (uint32_t ms = stalls_start(SHORT_MS); ms < PATIENCE_MS; ms = (done) ? PATIENCE_MS : stalls_repeat(__func__, ms))
+#define GROWING_TIME_OUT(ms, done) GROWING_TIME_OUT_FROM(SHORT_MS, ms, done)
+#define GROWING_TIME_OUT_FROM(first_ms, ms, done) \
+    for (uint32_t ms = stalls_start(first_ms); ms < PATIENCE_MS; ms = (done) ? PATIENCE_MS : stalls_repeat(__func__, ms))
 
 #define assert_status_or_timeout(status, expected) \
     assert_true((status) == (expected) || (status) == MCOMP_DEADLINE_EXCEEDED || (status) == MCOMP_UNAVAILABLE)

@@ -181,7 +181,8 @@ static void spans_name_the_node_that_was_late(void **state)
     uint8_t *data = calloc(1, NODES * K);
     (void)state;
     fixture_connect();
-    GROWING_TIME_OUT(ms, is_node_1_alone(&fixture.error)) { /* until there was time for the others */
+    /* The other nodes get 16 MiB, which takes about SHORT_MS under ThreadSanitizer. */
+    GROWING_TIME_OUT_FROM(8 * SHORT_MS, ms, is_node_1_alone(&fixture.error)) {
         uint64_t value;
         fake_server_release(server(1), false);
         ASSERT_OK(mcomp_fetch_add(fixture.grid, K + 8, 1, &value, 0, &fixture.error)); /* what was released has come */
