@@ -598,8 +598,7 @@ static enum mcomp_status check_table(struct table_format *expected, const struct
                                      struct mcomp_error *error)
 {
     if (found->width == 0)
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-                         "this is not a table, or its node is older than mcomp 0.9");
+        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "this is not a table");
     if (expected->width == 0)
         *expected = *found;
     if (table_formats_match(expected, found))

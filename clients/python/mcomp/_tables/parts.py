@@ -65,7 +65,7 @@ class TableParts(Structure):
 
     def check_part(self, found: Any) -> None:
         if not found.HasField("table"):
-            raise FailedPrecondition(f"{self.name} is not a table, or its node is older than mcomp 0.9")
+            raise FailedPrecondition(f"{self.name} is not a table")
         description = Description.from_message(found.table)
         difference = description.find_difference(self.expected)
         if difference:
