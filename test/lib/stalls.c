@@ -16,13 +16,13 @@
 
 #define ATTEMPTS_MAX 3
 #define THREADS_MAX 256
-#define TIMEOUT_PER_STALL                                                                       \
-    16 /* A stall must last for this fraction of the timeout. Some attempts divide theirs by 8. \
-        */
+/* A stall excuses an attempt if it lasts for at least a 16th of the timeout. That is half of the shortest time limit,
+ * since some tests use an eighth of their timeout. */
+#define TIMEOUT_PER_STALL 16
 
 enum { SCHEDSTAT_RAN = 0, SCHEDSTAT_WAITED = 1, STAT_STOLEN = 8 }; /* fields of files in /proc */
 
-/** The counters of this process at one time. */
+/** A sample of this process's CPU time, and of how long its threads have waited for a CPU. */
 struct sample {
     int64_t time_ns;   /* Monotonic. */
     int64_t ran_ns;    /* CPU time of all threads. */

@@ -10,7 +10,7 @@
 #include "client/op.h"
 #include "client/txn/txn.h"
 
-/* Until the first conflict, a success raises the limit by 1. Then it raises it by this fraction of it, but by no more
+/* Until the first conflict, a success raises the limit by 1. Then it raises the limit by this fraction, but by no more
  * than GROWTH_MAX. A conflict lowers it by 1. */
 #define GROWTH_FACTOR (1.0 / 32)
 #define GROWTH_MAX 0.25
