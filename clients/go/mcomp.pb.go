@@ -991,6 +991,7 @@ const (
 	pbTableChange_OPERATION_ASSIGN      pbTableChange_Operation = 3 // the weights. The last of a repeated id counts
 	pbTableChange_OPERATION_LOAD        pbTableChange_Operation = 4 // like ASSIGN, for weights and state
 	pbTableChange_OPERATION_REMOVE      pbTableChange_Operation = 5 // there are no values
+	pbTableChange_OPERATION_REMOVE_IDLE pbTableChange_Operation = 6 // like REMOVE, but skips rows that were changed within idle_ms. They do not count as having existed
 )
 
 // Enum value maps for pbTableChange_Operation.
@@ -1002,6 +1003,7 @@ var (
 		3: "OPERATION_ASSIGN",
 		4: "OPERATION_LOAD",
 		5: "OPERATION_REMOVE",
+		6: "OPERATION_REMOVE_IDLE",
 	}
 	pbTableChange_Operation_value = map[string]int32{
 		"OPERATION_UNSPECIFIED": 0,
@@ -1010,6 +1012,7 @@ var (
 		"OPERATION_ASSIGN":      3,
 		"OPERATION_LOAD":        4,
 		"OPERATION_REMOVE":      5,
+		"OPERATION_REMOVE_IDLE": 6,
 	}
 )
 
@@ -1111,6 +1114,7 @@ type pbRequest struct {
 	//	*pbRequest_TableSearch
 	//	*pbRequest_TableScan
 	//	*pbRequest_CreateTable
+	//	*pbRequest_CreateTrackingTable
 	Op            ispbRequest_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1750,6 +1754,15 @@ func (x *pbRequest) GetCreateTable() *pbCreateRegion {
 	return nil
 }
 
+func (x *pbRequest) GetCreateTrackingTable() *pbCreateRegion {
+	if x != nil {
+		if x, ok := x.Op.(*pbRequest_CreateTrackingTable); ok {
+			return x.CreateTrackingTable
+		}
+	}
+	return nil
+}
+
 type ispbRequest_Op interface {
 	ispbRequest_Op()
 }
@@ -2011,6 +2024,11 @@ type pbRequest_CreateTable struct {
 	CreateTable *pbCreateRegion `protobuf:"bytes,94,opt,name=create_table,json=createTable,proto3,oneof"`
 }
 
+type pbRequest_CreateTrackingTable struct {
+	// Like create_region, for part 0 of a table with track_idle. FAILED_PRECONDITION if a server of the grid is too old for such a table.
+	CreateTrackingTable *pbCreateRegion `protobuf:"bytes,98,opt,name=create_tracking_table,json=createTrackingTable,proto3,oneof"`
+}
+
 func (*pbRequest_Hello) ispbRequest_Op() {}
 
 func (*pbRequest_Read) ispbRequest_Op() {}
@@ -2138,6 +2156,8 @@ func (*pbRequest_TableSearch) ispbRequest_Op() {}
 func (*pbRequest_TableScan) ispbRequest_Op() {}
 
 func (*pbRequest_CreateTable) ispbRequest_Op() {}
+
+func (*pbRequest_CreateTrackingTable) ispbRequest_Op() {}
 
 type pbResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -13033,7 +13053,8 @@ type pbTableFormat struct {
 	LearningRate  float64                  `protobuf:"fixed64,7,opt,name=learning_rate,json=learningRate,proto3" json:"learning_rate,omitempty"` // for clients that were given none; 0 or more
 	Epsilon       float64                  `protobuf:"fixed64,8,opt,name=epsilon,proto3" json:"epsilon,omitempty"`                               // above 0 for Adagrad and Adam
 	Beta1         float64                  `protobuf:"fixed64,9,opt,name=beta1,proto3" json:"beta1,omitempty"`
-	Beta2         float64                  `protobuf:"fixed64,10,opt,name=beta2,proto3" json:"beta2,omitempty"` // Adam: from 0 to below 1
+	Beta2         float64                  `protobuf:"fixed64,10,opt,name=beta2,proto3" json:"beta2,omitempty"`                         // Adam: from 0 to below 1
+	TrackIdle     bool                     `protobuf:"varint,11,opt,name=track_idle,json=trackIdle,proto3" json:"track_idle,omitempty"` // each row has the time of its last change, by its part's clock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13136,6 +13157,13 @@ func (x *pbTableFormat) GetBeta2() float64 {
 		return x.Beta2
 	}
 	return 0
+}
+
+func (x *pbTableFormat) GetTrackIdle() bool {
+	if x != nil {
+		return x.TrackIdle
+	}
+	return false
 }
 
 // With `format`, creates the part if its region is empty. dict: as in OpenPart, without `cache`.
@@ -13419,6 +13447,7 @@ type pbTableChange struct {
 	LearningRate  float64                 `protobuf:"fixed64,3,opt,name=learning_rate,json=learningRate,proto3" json:"learning_rate,omitempty"`
 	StepNumber    uint64                  `protobuf:"varint,4,opt,name=step_number,json=stepNumber,proto3" json:"step_number,omitempty"` // for Adam's bias correction, from 1; 0 = each row's own count
 	Values        []byte                  `protobuf:"bytes,5,opt,name=values,proto3" json:"values,omitempty"`                            // for each id
+	IdleMs        uint64                  `protobuf:"varint,6,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`             // for REMOVE_IDLE: 1 or more. FAILED_PRECONDITION without track_idle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13486,6 +13515,13 @@ func (x *pbTableChange) GetValues() []byte {
 		return x.Values
 	}
 	return nil
+}
+
+func (x *pbTableChange) GetIdleMs() uint64 {
+	if x != nil {
+		return x.IdleMs
+	}
+	return 0
 }
 
 // The rows of a part with hash_first <= crc32(id) <= hash_last, in several requests. A row that exists throughout is considered exactly once.
@@ -13690,6 +13726,7 @@ func (x *pbTableSearchResult) GetCursor() uint64 {
 type pbTableScan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slice         *pbTableSlice          `protobuf:"bytes,1,opt,name=slice,proto3" json:"slice,omitempty"`
+	IdleMs        uint64                 `protobuf:"varint,2,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"` // if not 0, lists only the rows that were not changed for this long. FAILED_PRECONDITION without track_idle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13731,10 +13768,18 @@ func (x *pbTableScan) GetSlice() *pbTableSlice {
 	return nil
 }
 
+func (x *pbTableScan) GetIdleMs() uint64 {
+	if x != nil {
+		return x.IdleMs
+	}
+	return 0
+}
+
 type pbTableScanResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ids           []byte                 `protobuf:"bytes,1,opt,name=ids,proto3" json:"ids,omitempty"`
-	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"`   // there may be no ids although the cursor is not 0
+	Skipped       uint64                 `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"` // rows that are left out because they were changed within idle_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13779,6 +13824,13 @@ func (x *pbTableScanResult) GetIds() []byte {
 func (x *pbTableScanResult) GetCursor() uint64 {
 	if x != nil {
 		return x.Cursor
+	}
+	return 0
+}
+
+func (x *pbTableScanResult) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
 	}
 	return 0
 }
@@ -14579,7 +14631,7 @@ var file_mcomp_mcomp_proto protoreflect.FileDescriptor
 
 const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
-	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\x96\x1b\n" +
+	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\xe4\x1b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14659,7 +14711,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\ftable_search\x18\\ \x01(\v2\x15.mcomp.v1.TableSearchH\x00R\vtableSearch\x124\n" +
 	"\n" +
 	"table_scan\x18] \x01(\v2\x13.mcomp.v1.TableScanH\x00R\ttableScan\x12;\n" +
-	"\fcreate_table\x18^ \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\vcreateTableB\x04\n" +
+	"\fcreate_table\x18^ \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\vcreateTable\x12L\n" +
+	"\x15create_tracking_table\x18b \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\x13createTrackingTableB\x04\n" +
 	"\x02op\"\xf3\x19\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12(\n" +
@@ -15592,7 +15645,7 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\bDictPeek\x12\"\n" +
 	"\x04part\x18\x01 \x01(\v2\x0e.mcomp.v1.PartR\x04part\x12)\n" +
 	"\x05allow\x18\x02 \x01(\v2\x13.mcomp.v1.DictAllowR\x05allow\x12\x16\n" +
-	"\x06strict\x18\x03 \x01(\bR\x06strict\"\xca\x05\n" +
+	"\x06strict\x18\x03 \x01(\bR\x06strict\"\xe9\x05\n" +
 	"\vTableFormat\x12\x14\n" +
 	"\x05width\x18\x01 \x01(\rR\x05width\x125\n" +
 	"\aid_type\x18\x02 \x01(\x0e2\x1c.mcomp.v1.TableFormat.IdTypeR\x06idType\x12A\n" +
@@ -15605,7 +15658,9 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\aepsilon\x18\b \x01(\x01R\aepsilon\x12\x14\n" +
 	"\x05beta1\x18\t \x01(\x01R\x05beta1\x12\x14\n" +
 	"\x05beta2\x18\n" +
-	" \x01(\x01R\x05beta2\"Z\n" +
+	" \x01(\x01R\x05beta2\x12\x1d\n" +
+	"\n" +
+	"track_idle\x18\v \x01(\bR\ttrackIdle\"Z\n" +
 	"\x06IdType\x12\x17\n" +
 	"\x13ID_TYPE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rID_TYPE_INT64\x10\x01\x12\x12\n" +
@@ -15639,21 +15694,23 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\x05found\x18\x02 \x01(\fR\x05found\"c\n" +
 	"\tTableStep\x12'\n" +
 	"\x02id\x18\x01 \x01(\v2\x17.mcomp.v1.TransactionIdR\x02id\x12-\n" +
-	"\x06change\x18\x02 \x01(\v2\x15.mcomp.v1.TableChangeR\x06change\"\xe4\x02\n" +
+	"\x06change\x18\x02 \x01(\v2\x15.mcomp.v1.TableChangeR\x06change\"\x98\x03\n" +
 	"\vTableChange\x12$\n" +
 	"\x03ids\x18\x01 \x01(\v2\x12.mcomp.v1.TableIdsR\x03ids\x12=\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x1f.mcomp.v1.TableChange.OperationR\toperation\x12#\n" +
 	"\rlearning_rate\x18\x03 \x01(\x01R\flearningRate\x12\x1f\n" +
 	"\vstep_number\x18\x04 \x01(\x04R\n" +
 	"stepNumber\x12\x16\n" +
-	"\x06values\x18\x05 \x01(\fR\x06values\"\x91\x01\n" +
+	"\x06values\x18\x05 \x01(\fR\x06values\x12\x17\n" +
+	"\aidle_ms\x18\x06 \x01(\x04R\x06idleMs\"\xac\x01\n" +
 	"\tOperation\x12\x19\n" +
 	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12OPERATION_OPTIMIZE\x10\x01\x12\x11\n" +
 	"\rOPERATION_ADD\x10\x02\x12\x14\n" +
 	"\x10OPERATION_ASSIGN\x10\x03\x12\x12\n" +
 	"\x0eOPERATION_LOAD\x10\x04\x12\x14\n" +
-	"\x10OPERATION_REMOVE\x10\x05\"\x84\x01\n" +
+	"\x10OPERATION_REMOVE\x10\x05\x12\x19\n" +
+	"\x15OPERATION_REMOVE_IDLE\x10\x06\"\x84\x01\n" +
 	"\n" +
 	"TableSlice\x12\"\n" +
 	"\x04part\x18\x01 \x01(\v2\x0e.mcomp.v1.PartR\x04part\x12\x1d\n" +
@@ -15669,12 +15726,14 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\x11TableSearchResult\x12\x10\n" +
 	"\x03ids\x18\x01 \x01(\fR\x03ids\x12\x16\n" +
 	"\x06scores\x18\x02 \x01(\fR\x06scores\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\x04R\x06cursor\"7\n" +
+	"\x06cursor\x18\x03 \x01(\x04R\x06cursor\"P\n" +
 	"\tTableScan\x12*\n" +
-	"\x05slice\x18\x01 \x01(\v2\x14.mcomp.v1.TableSliceR\x05slice\";\n" +
+	"\x05slice\x18\x01 \x01(\v2\x14.mcomp.v1.TableSliceR\x05slice\x12\x17\n" +
+	"\aidle_ms\x18\x02 \x01(\x04R\x06idleMs\"U\n" +
 	"\x0fTableScanResult\x12\x10\n" +
 	"\x03ids\x18\x01 \x01(\fR\x03ids\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"\x81\x02\n" +
+	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\x12\x18\n" +
+	"\askipped\x18\x03 \x01(\x04R\askipped\"\x81\x02\n" +
 	"\x03Job\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1a\n" +
@@ -16058,203 +16117,204 @@ var file_mcomp_mcomp_proto_depIdxs = []int32{
 	168, // 61: mcomp.v1.Request.table_search:type_name -> mcomp.v1.TableSearch
 	170, // 62: mcomp.v1.Request.table_scan:type_name -> mcomp.v1.TableScan
 	27,  // 63: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
-	0,   // 64: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
-	184, // 65: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
-	19,  // 66: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
-	42,  // 67: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
-	44,  // 68: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
-	47,  // 69: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
-	49,  // 70: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
-	51,  // 71: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
-	185, // 72: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
-	62,  // 73: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
-	71,  // 74: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
-	73,  // 75: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
-	75,  // 76: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
-	67,  // 77: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
-	23,  // 78: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
-	69,  // 79: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
-	55,  // 80: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
-	77,  // 81: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
-	79,  // 82: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
-	88,  // 83: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
-	95,  // 84: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
-	97,  // 85: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
-	99,  // 86: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
-	102, // 87: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
-	105, // 88: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
-	65,  // 89: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
-	108, // 90: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
-	110, // 91: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
-	112, // 92: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
-	114, // 93: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
-	57,  // 94: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
-	61,  // 95: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
-	25,  // 96: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
-	125, // 97: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
-	150, // 98: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
-	152, // 99: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
-	180, // 100: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
-	182, // 101: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
-	154, // 102: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
-	158, // 103: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
-	158, // 104: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
-	147, // 105: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
-	174, // 106: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
-	176, // 107: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
-	21,  // 108: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
-	28,  // 109: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
-	30,  // 110: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
-	32,  // 111: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
-	34,  // 112: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
-	37,  // 113: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
-	40,  // 114: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
-	178, // 115: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
-	92,  // 116: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
-	164, // 117: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
-	169, // 118: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
-	171, // 119: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
-	1,   // 120: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
-	186, // 121: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
-	39,  // 122: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
-	26,  // 123: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
-	26,  // 124: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
-	26,  // 125: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
-	26,  // 126: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
-	26,  // 127: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
-	26,  // 128: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
-	36,  // 129: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
-	39,  // 130: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
-	80,  // 131: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
-	41,  // 132: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
-	43,  // 133: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
-	58,  // 134: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
-	59,  // 135: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
-	59,  // 136: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
-	5,   // 137: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
-	187, // 138: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
-	64,  // 139: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
-	184, // 140: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
-	6,   // 141: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
-	7,   // 142: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
-	80,  // 143: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
-	82,  // 144: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
-	41,  // 145: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
-	43,  // 146: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
-	46,  // 147: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
-	129, // 148: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
-	80,  // 149: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
-	83,  // 150: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
-	80,  // 151: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
-	83,  // 152: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
-	81,  // 153: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
-	80,  // 154: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
-	80,  // 155: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
-	80,  // 156: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
-	8,   // 157: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
-	9,   // 158: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
-	8,   // 159: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
-	146, // 160: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
-	3,   // 161: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
-	80,  // 162: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
-	90,  // 163: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
-	10,  // 164: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
-	2,   // 165: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
-	2,   // 166: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
-	11,  // 167: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
-	2,   // 168: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
-	80,  // 169: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
-	94,  // 170: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
-	100, // 171: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
-	103, // 172: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
-	188, // 173: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
-	106, // 174: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
-	116, // 175: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
-	115, // 176: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
-	117, // 177: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
-	122, // 178: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
-	123, // 179: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
-	124, // 180: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
-	120, // 181: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
-	161, // 182: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
-	126, // 183: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
-	127, // 184: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
-	128, // 185: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
-	121, // 186: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
-	160, // 187: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
-	122, // 188: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
-	123, // 189: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
-	117, // 190: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
-	130, // 191: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
-	131, // 192: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
-	132, // 193: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
-	133, // 194: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
-	134, // 195: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
-	135, // 196: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
-	137, // 197: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
-	141, // 198: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
-	142, // 199: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
-	143, // 200: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
-	144, // 201: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
-	145, // 202: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
-	133, // 203: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
-	130, // 204: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
-	132, // 205: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
-	136, // 206: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
-	138, // 207: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
-	139, // 208: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
-	140, // 209: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
-	118, // 210: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
-	118, // 211: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
-	118, // 212: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
-	118, // 213: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
-	148, // 214: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
-	118, // 215: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
-	147, // 216: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
-	172, // 217: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
-	118, // 218: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
-	117, // 219: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
-	148, // 220: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
-	117, // 221: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
-	148, // 222: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
-	117, // 223: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
-	148, // 224: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
-	117, // 225: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
-	156, // 226: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
-	118, // 227: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
-	117, // 228: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
-	117, // 229: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
-	133, // 230: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
-	12,  // 231: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
-	13,  // 232: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
-	14,  // 233: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
-	160, // 234: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
-	122, // 235: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
-	117, // 236: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
-	162, // 237: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
-	80,  // 238: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
-	166, // 239: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
-	162, // 240: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
-	15,  // 241: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
-	117, // 242: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
-	167, // 243: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
-	167, // 244: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
-	118, // 245: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
-	4,   // 246: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
-	117, // 247: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
-	172, // 248: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
-	117, // 249: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
-	117, // 250: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
-	117, // 251: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
-	172, // 252: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
-	117, // 253: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
-	183, // 254: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
-	118, // 255: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
-	256, // [256:256] is the sub-list for method output_type
-	256, // [256:256] is the sub-list for method input_type
-	256, // [256:256] is the sub-list for extension type_name
-	256, // [256:256] is the sub-list for extension extendee
-	0,   // [0:256] is the sub-list for field type_name
+	27,  // 64: mcomp.v1.Request.create_tracking_table:type_name -> mcomp.v1.CreateRegion
+	0,   // 65: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
+	184, // 66: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
+	19,  // 67: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
+	42,  // 68: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
+	44,  // 69: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
+	47,  // 70: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
+	49,  // 71: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
+	51,  // 72: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
+	185, // 73: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
+	62,  // 74: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
+	71,  // 75: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
+	73,  // 76: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
+	75,  // 77: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
+	67,  // 78: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
+	23,  // 79: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
+	69,  // 80: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
+	55,  // 81: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
+	77,  // 82: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
+	79,  // 83: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
+	88,  // 84: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
+	95,  // 85: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
+	97,  // 86: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
+	99,  // 87: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
+	102, // 88: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
+	105, // 89: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
+	65,  // 90: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
+	108, // 91: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
+	110, // 92: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
+	112, // 93: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
+	114, // 94: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
+	57,  // 95: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
+	61,  // 96: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
+	25,  // 97: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
+	125, // 98: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
+	150, // 99: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
+	152, // 100: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
+	180, // 101: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
+	182, // 102: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
+	154, // 103: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
+	158, // 104: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
+	158, // 105: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
+	147, // 106: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
+	174, // 107: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
+	176, // 108: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
+	21,  // 109: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
+	28,  // 110: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
+	30,  // 111: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
+	32,  // 112: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
+	34,  // 113: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
+	37,  // 114: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
+	40,  // 115: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
+	178, // 116: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
+	92,  // 117: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
+	164, // 118: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
+	169, // 119: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
+	171, // 120: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
+	1,   // 121: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
+	186, // 122: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
+	39,  // 123: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
+	26,  // 124: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
+	26,  // 125: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 126: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 127: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
+	26,  // 128: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
+	26,  // 129: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
+	36,  // 130: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
+	39,  // 131: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
+	80,  // 132: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
+	41,  // 133: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
+	43,  // 134: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
+	58,  // 135: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
+	59,  // 136: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
+	59,  // 137: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
+	5,   // 138: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
+	187, // 139: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
+	64,  // 140: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
+	184, // 141: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
+	6,   // 142: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
+	7,   // 143: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
+	80,  // 144: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
+	82,  // 145: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
+	41,  // 146: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
+	43,  // 147: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
+	46,  // 148: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
+	129, // 149: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
+	80,  // 150: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
+	83,  // 151: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
+	80,  // 152: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
+	83,  // 153: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
+	81,  // 154: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
+	80,  // 155: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
+	80,  // 156: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
+	80,  // 157: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
+	8,   // 158: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
+	9,   // 159: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
+	8,   // 160: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
+	146, // 161: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
+	3,   // 162: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
+	80,  // 163: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
+	90,  // 164: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
+	10,  // 165: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
+	2,   // 166: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
+	2,   // 167: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
+	11,  // 168: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
+	2,   // 169: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
+	80,  // 170: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
+	94,  // 171: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
+	100, // 172: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
+	103, // 173: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
+	188, // 174: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
+	106, // 175: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
+	116, // 176: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
+	115, // 177: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
+	117, // 178: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
+	122, // 179: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
+	123, // 180: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
+	124, // 181: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
+	120, // 182: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
+	161, // 183: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
+	126, // 184: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
+	127, // 185: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
+	128, // 186: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
+	121, // 187: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
+	160, // 188: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
+	122, // 189: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
+	123, // 190: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
+	117, // 191: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
+	130, // 192: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
+	131, // 193: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
+	132, // 194: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
+	133, // 195: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
+	134, // 196: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
+	135, // 197: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
+	137, // 198: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
+	141, // 199: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
+	142, // 200: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
+	143, // 201: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
+	144, // 202: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
+	145, // 203: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
+	133, // 204: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
+	130, // 205: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
+	132, // 206: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
+	136, // 207: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
+	138, // 208: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
+	139, // 209: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
+	140, // 210: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
+	118, // 211: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
+	118, // 212: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
+	118, // 213: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
+	118, // 214: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
+	148, // 215: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
+	118, // 216: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
+	147, // 217: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
+	172, // 218: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
+	118, // 219: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
+	117, // 220: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
+	148, // 221: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
+	117, // 222: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
+	148, // 223: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
+	117, // 224: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
+	148, // 225: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
+	117, // 226: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
+	156, // 227: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
+	118, // 228: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
+	117, // 229: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
+	117, // 230: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
+	133, // 231: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
+	12,  // 232: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
+	13,  // 233: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
+	14,  // 234: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
+	160, // 235: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
+	122, // 236: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
+	117, // 237: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
+	162, // 238: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
+	80,  // 239: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
+	166, // 240: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
+	162, // 241: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
+	15,  // 242: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
+	117, // 243: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
+	167, // 244: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
+	167, // 245: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
+	118, // 246: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
+	4,   // 247: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
+	117, // 248: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
+	172, // 249: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
+	117, // 250: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
+	117, // 251: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
+	117, // 252: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
+	172, // 253: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
+	117, // 254: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
+	183, // 255: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
+	118, // 256: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
+	257, // [257:257] is the sub-list for method output_type
+	257, // [257:257] is the sub-list for method input_type
+	257, // [257:257] is the sub-list for extension type_name
+	257, // [257:257] is the sub-list for extension extendee
+	0,   // [0:257] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_mcomp_proto_init() }
@@ -16328,6 +16388,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbRequest_TableSearch)(nil),
 		(*pbRequest_TableScan)(nil),
 		(*pbRequest_CreateTable)(nil),
+		(*pbRequest_CreateTrackingTable)(nil),
 	}
 	file_mcomp_mcomp_proto_msgTypes[1].OneofWrappers = []any{
 		(*pbResponse_Hello)(nil),

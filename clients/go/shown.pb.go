@@ -176,6 +176,7 @@ type OperationCount = pbOperationCount
 //	UnprotectedStructures      bool // no longer sent
 //	LenientNames               bool // no longer sent
 //	HasTables                  bool // always true: servers of 0.9 check it before they create a table
+//	HasIdleTracking            bool // the process knows TableFormat.track_idle
 //	Runner                     string // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 //	DiskBytes                  uint64
 //	DiskFreeBytes              uint64

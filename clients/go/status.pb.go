@@ -663,6 +663,7 @@ type pbStatusResult struct {
 	UnprotectedStructures   bool               `protobuf:"varint,134,opt,name=unprotected_structures,json=unprotectedStructures,proto3" json:"unprotected_structures,omitempty"`       // no longer sent
 	LenientNames            bool               `protobuf:"varint,135,opt,name=lenient_names,json=lenientNames,proto3" json:"lenient_names,omitempty"`                                  // no longer sent
 	HasTables               bool               `protobuf:"varint,230,opt,name=has_tables,json=hasTables,proto3" json:"has_tables,omitempty"`                                           // always true: servers of 0.9 check it before they create a table
+	HasIdleTracking         bool               `protobuf:"varint,239,opt,name=has_idle_tracking,json=hasIdleTracking,proto3" json:"has_idle_tracking,omitempty"`                       // the process knows TableFormat.track_idle
 	Runner                  string             `protobuf:"bytes,150,opt,name=runner,proto3" json:"runner,omitempty"`                                                                   // what runs the process: "systemd", "compose", "kubernetes", "container" or "dev"; empty = unknown
 	// The file system with the least free space among those of the state, the journal and the snapshots, and the directory on it; disk_bytes 0 = unknown.
 	DiskBytes     uint64 `protobuf:"varint,151,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
@@ -1342,6 +1343,13 @@ func (x *pbStatusResult) GetHasTables() bool {
 	return false
 }
 
+func (x *pbStatusResult) GetHasIdleTracking() bool {
+	if x != nil {
+		return x.HasIdleTracking
+	}
+	return false
+}
+
 func (x *pbStatusResult) GetRunner() string {
 	if x != nil {
 		return x.Runner
@@ -1849,7 +1857,7 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"\x0eOperationCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\x04R\x06errors\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x9e%\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xcb%\n" +
 	"\fStatusResult\x12\x12\n" +
 	"\x04grid\x18\x01 \x01(\tR\x04grid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
@@ -1949,7 +1957,8 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"\x16unprotected_structures\x18\x86\x01 \x01(\bR\x15unprotectedStructures\x12$\n" +
 	"\rlenient_names\x18\x87\x01 \x01(\bR\flenientNames\x12\x1e\n" +
 	"\n" +
-	"has_tables\x18\xe6\x01 \x01(\bR\thasTables\x12\x17\n" +
+	"has_tables\x18\xe6\x01 \x01(\bR\thasTables\x12+\n" +
+	"\x11has_idle_tracking\x18\xef\x01 \x01(\bR\x0fhasIdleTracking\x12\x17\n" +
 	"\x06runner\x18\x96\x01 \x01(\tR\x06runner\x12\x1e\n" +
 	"\n" +
 	"disk_bytes\x18\x97\x01 \x01(\x04R\tdiskBytes\x12'\n" +

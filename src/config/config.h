@@ -127,7 +127,7 @@ struct config {
         bool reserve;                      /* allocate the whole file in advance; default true */
     } journal;
     struct {
-        uint32_t io_threads;        /* 1 … 64, default 1 */
+        uint32_t io_threads;        /* 1 … 64, or 0 for "auto" (see config/io_threads.h); default 1 */
         uint32_t workers;           /* 1 … 64, default 2 */
         uint32_t max_connections;   /* 1 … 1048576, default 4096 */
         uint64_t max_message;       /* MESSAGE_BYTES_MIN … MESSAGE_BYTES_MAX; default 4 MiB; a larger one than segment_size is cut to that */

@@ -23,7 +23,8 @@ static const char *find_problem(const struct table_format *format)
     if (format->width < 1 || format->width > TABLE_WIDTH_MAX)
         return "the width of a table is 1 to 4096";
     if (format->id_type < TABLE_INT64 || format->id_type > TABLE_TEXT || format->weight_type < TABLE_FLOAT32 ||
-        format->weight_type > TABLE_BFLOAT16 || format->optimizer > TABLE_ADAM || format->unused || format->reserved)
+        format->weight_type > TABLE_BFLOAT16 || format->optimizer > TABLE_ADAM || format->track_idle > 1 ||
+        format->reserved)
         return "the table's id type, weight type or optimizer is unknown";
     if (format->optimizer && format->weight_type != TABLE_FLOAT32)
         return "16-bit weights would lose small steps: train with float32, and copy the rows for serving";
@@ -48,6 +49,7 @@ enum mcomp_status table_format_from_message(const Mcomp__V1__TableFormat *messag
                                     .id_type = narrow_enum((int)message->id_type),
                                     .weight_type = narrow_enum((int)message->weight_type),
                                     .optimizer = narrow_enum((int)message->optimizer),
+                                    .track_idle = message->track_idle != 0,
                                     .seed = message->seed,
                                     .scale = message->scale,
                                     .learning_rate = message->learning_rate,
@@ -65,6 +67,7 @@ Mcomp__V1__TableFormat table_format_to_message(const struct table_format *format
     message.id_type = (Mcomp__V1__TableFormat__IdType)format->id_type;
     message.weight_type = (Mcomp__V1__TableFormat__WeightType)format->weight_type;
     message.optimizer = (Mcomp__V1__TableFormat__Optimizer)format->optimizer;
+    message.track_idle = format->track_idle;
     message.seed = format->seed;
     message.scale = format->scale;
     message.learning_rate = format->learning_rate;
@@ -78,7 +81,8 @@ enum mcomp_status table_format_parse(const struct dict *dict, const uint8_t *reg
                                      struct err *err)
 {
     memcpy(format, region + TABLE_FORMAT_AT, sizeof *format);
-    if (!find_problem(format) && !dict->cache && dict->segments == table_count_segments(table_row_bytes(format)))
+    if (!find_problem(format) && !dict->cache && dict->has_row_times == format->track_idle &&
+        dict->segments == table_count_segments(table_row_bytes(format)))
         return MCOMP_OK;
     return err_set(err, MCOMP_DATA_LOSS,
                    "the table's description is damaged: a program wrote over it. Drop the table, and restore it");
@@ -88,7 +92,7 @@ bool table_formats_match(const struct table_format *a, const struct table_format
 {
     return a->width == b->width && a->id_type == b->id_type && a->weight_type == b->weight_type &&
            a->optimizer == b->optimizer && a->seed == b->seed && a->scale == b->scale && a->epsilon == b->epsilon &&
-           a->beta1 == b->beta1 && a->beta2 == b->beta2;
+           a->beta1 == b->beta1 && a->beta2 == b->beta2 && a->track_idle == b->track_idle;
 }
 
 /* ---- ids ---- */

@@ -38,7 +38,7 @@ struct table_format {
     enum table_id_type id_type;
     enum table_weight_type weight_type;
     enum table_optimizer optimizer;
-    uint8_t unused;
+    uint8_t track_idle; /* 1 if the part's header has DICT_NEEDS_ROW_TIMES, and otherwise 0. */
     uint64_t seed;
     double scale, learning_rate, epsilon, beta1, beta2;
     uint64_t reserved;

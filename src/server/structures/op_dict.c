@@ -211,6 +211,7 @@ static enum segment_outcome open_or_create(const struct executor *executor, cons
         if (table_format_from_message(open->table->format, &format, err) != MCOMP_OK)
             return SEGMENT_UNDONE;
         options.segments = table_count_segments(table_row_bytes(&format));
+        options.has_row_times = format.track_idle;
     }
     uint64_t expected_bytes =
         open->log ? choose_log_capacity(executor->node, open, caller->held_rights) : open->expected_bytes;

@@ -358,11 +358,13 @@ def table_rows():
                  "scale": 0.5, "learningRate": 0.25, "epsilon": 0.125, "beta1": 0.5, "beta2": 0.75}
     change = {"ids": ids, "operation": "OPERATION_OPTIMIZE", "learningRate": 0.5, "stepNumber": BIG, "values": one}
     yield "create_table", {"id": 35, "createTable": {"name": "dict/users", "structure": True, "parts": 2, "createdNs": BIG}}, None
+    yield "create_tracking_table", {"id": 35, "createTrackingTable": {"name": "dict/users", "structure": True, "createdNs": BIG}}, None
     yield "open_part_table", {"id": 35, "openPart": {"part": part, "table": {"format": described, "dict": {"parts": 2}}}}, None
     yield "table_gather", {"id": 35, "tableGather": {"ids": ids, "withState": True}}, None
     yield "table_step", {"id": 35, "tableStep": {"id": TXN, "change": change}}, None
     yield "table_search", {"id": 35, "tableSearch": {"slice": piece, "queries": one, "k": 10, "cosine": True}}, None
     yield "table_scan", {"id": 35, "tableScan": {"slice": piece}}, None
+    yield "table_scan_idle", {"id": 35, "tableScan": {"slice": piece, "idleMs": BIG}}, None
 
 
 def cases(mcomp):

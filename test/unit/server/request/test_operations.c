@@ -84,6 +84,7 @@ static const struct expected {
     {"table_search", "table-search", "other", true, true},
     {"table_scan", "table-scan", "other", true, true},
     {"create_table", "create-region", "other", false, true},
+    {"create_tracking_table", "create-region", "other", false, true},
 };
 
 static const struct expected *find_expected(const char *field)
