@@ -168,7 +168,7 @@ class DistinctNames(unittest.TestCase):
         client.jobs(NAME).put(1)
         client.log(NAME).append(1)
         calls = [
-            *(alias.copy, alias.clear, alias.drop, pickle.loads(pickle.dumps(alias)).copy),
+            *(alias.copy, alias.clear, alias.drop, pickle.loads(pickle.dumps(alias.shared())).copy),
             *(client.limiter(STORED, 1).drop, client.cache(STORED).drop, client.jobs(STORED).drop),
             *(client.jobs(STORED).counts, client.log(STORED).state),
             lambda: alias.cached(3600).get("k"),
@@ -182,7 +182,7 @@ class DistinctNames(unittest.TestCase):
         puts = [{"put": {"dictionary": name, "key": name, "value": {"integer": 1}}} for name in (NAME, STORED)]
         with Client(self.grid) as gateway:
             self.assertRaisesRegex(grpc.RpcError, "stored spelling", gateway.Transact, operations=puts)
-        self.assertEqual(pickle.loads(pickle.dumps(client.dict(NAME))).copy(), {"k": 1})
+        self.assertEqual(pickle.loads(pickle.dumps(client.dict(NAME).shared())).copy(), {"k": 1})
         self.assertEqual(client.create_region("é" * 99, dtype=[("x", "u1")], shape=1).array().dtype.names, ("x",))
 
     def test_lock_with_the_name_of_a_structure(self) -> None:

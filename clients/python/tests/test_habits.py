@@ -162,7 +162,9 @@ class Habits(unittest.TestCase):
         async def main():
             grid = mcomp.aio.Grid(self.real.config, timeout=PATIENCE)
             grid, entries, limiter, log = pickle.loads(
-                pickle.dumps((grid, grid.dict("aio", serializer=pickle), grid.limiter("aio-limit", 1), grid.log("aio")))
+                pickle.dumps(
+                    (grid, grid.dict("aio", serializer=pickle).shared(), grid.limiter("aio-limit", 1), grid.log("aio"))
+                )
             )
             async with grid:
                 await entries.put("day", DAY)

@@ -145,7 +145,7 @@ class NearCache(NearCacheCase):
         pickled[b"text"] = {1}
         pickled[b"text"].add(2)
         self.assertEqual((pickled[b"text"], pickle.loads(self.view["text"])), ({1}, {1}))
-        self.assertEqual(pickle.loads(pickle.dumps(self.view))["list"], [1])
+        self.assertEqual(pickle.loads(pickle.dumps(self.view.shared()))["list"], [1])
         self.grid.close()
         self.assertRaises(mcomp.Closed, self.view.get, "list")
 

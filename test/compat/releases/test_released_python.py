@@ -13,7 +13,10 @@ from released_tests import TOP, ReleasedTests, checkout, excluded, run, upgrade_
 
 from lib import case
 
-UPGRADE_STEPS: list[tuple[str, str, str]] = []
+UPGRADE_STEPS: list[tuple[str, str, str]] = [
+    ("test_habits", r'grid\.dict\("aio", serializer=pickle\)', r"\g<0>.shared()"),
+    ("test_near_cache", r"pickle\.dumps\(self\.view", r"\g<0>.shared()"),
+]
 
 
 class Python(ReleasedTests, unittest.TestCase):

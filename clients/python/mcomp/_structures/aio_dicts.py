@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
+from .._base.handle import Handle
 from .._base.units import Duration, Size
 from . import batches
 from .batches import Pairs
@@ -16,10 +17,16 @@ if TYPE_CHECKING:
     from .cached_dicts import AsyncCachedDictionary
 
 
-class AsyncDictionary:
+class AsyncDictionary(Handle):
     """Like :class:`mcomp.Dictionary`, with coroutines."""
 
+    _PICKLE_ERROR = (
+        "a pickle or copy of an mcomp dictionary would have no entries: read them with d.items(), "
+        "or pass d.shared() to the workers of joblib, Ray or dask"
+    )
+
     def __init__(self, grid: Any, entries: DictOps) -> None:
+        super().__init__()
         self._grid, self._entries = grid, entries
         self._order = entries.create_call_order()
 

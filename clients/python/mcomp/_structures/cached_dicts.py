@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from .._base.handle import Handle, allow_multiprocessing
 from .._base.portable import boot_time
 from .._base.units import Duration, Size, to_bytes, to_seconds
 from .._data.near_cache import NearCache, NearCacheStats, Reading
@@ -28,13 +29,14 @@ def _to_reading(sent_at: float, entry: Any) -> Reading:
     return sent_at, expires_at, entry.value.json if is_json else decode(entry.value), is_json
 
 
-class _CachedView:
+class _CachedView(Handle):
     """The state and operations that the blocking and the asyncio view share."""
 
     _grid: Any
     _entries: DictOps
 
-    def __init__(self, source: Dictionary | AsyncDictionary, max_age: Duration, max_bytes: Size | None) -> None:
+    def __init__(self, source: Dictionary | AsyncDictionary, max_age: Duration, max_bytes: Size | None) -> None:  # pylint: disable=super-init-not-called
+        allow_multiprocessing(type(self))
         vars(self).update(vars(source))
         self._source: Any = getattr(source, "_source", source)
         self._max_age, self._max_bytes = to_seconds(max_age), to_bytes(max_bytes, "max_bytes")
@@ -46,8 +48,9 @@ class _CachedView:
         self._has_serializer = self._entries.codec.serializer is not None
         self._open_cache(resizes=True)
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self._source, self._max_age, self._max_bytes)
+    def _reduce_to_reference(self) -> Any:
+        """Omits the near cache, since each process has its own."""
+        return type(self), (self._source.shared(), self._max_age, self._max_bytes), {"_is_shared": self._is_shared}
 
     def stats(self) -> NearCacheStats:
         """Return the counters of the near cache, which all views of this dictionary on this Grid share."""

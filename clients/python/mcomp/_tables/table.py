@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 from .._arrays.augmented import is_augmented_assignment
+from .._base.handle import Handle
 from .._base.units import Duration
 from .._data.driver import Steps
 from ..errors import Error
@@ -54,8 +55,15 @@ def _loading_batch(number: int) -> Iterator[None]:
         raise
 
 
-class _TableBase:
+class _TableBase(Handle):
+    _PICKLE_ERROR = (
+        "a pickle or copy of an mcomp table would have no rows: keep them with table.export() or a snapshot, "
+        "or pass table.shared() to the workers of joblib, Ray or dask"
+    )
+    _is_shared = True
+
     def __init__(self, parts: TableParts, optimizer: Optimizer | None) -> None:
+        super().__init__()
         self._parts = parts
         description = parts.description
         #: The table's name.
