@@ -10487,13 +10487,16 @@ func (*pbLogOptions) Descriptor() ([]byte, []int) {
 }
 
 type pbOpenPartResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
-	Dict          *pbDictState           `protobuf:"bytes,2,opt,name=dict,proto3" json:"dict,omitempty"`
-	Jobs          *pbJobState            `protobuf:"bytes,3,opt,name=jobs,proto3" json:"jobs,omitempty"`
-	Log           *pbLogState            `protobuf:"bytes,4,opt,name=log,proto3" json:"log,omitempty"`
-	Maintenance   *pbMaintenanceResult   `protobuf:"bytes,5,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
-	Table         *pbTableFormat         `protobuf:"bytes,6,opt,name=table,proto3" json:"table,omitempty"` // only with OpenPart.table. dict.entries then counts rows
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Dict        *pbDictState           `protobuf:"bytes,2,opt,name=dict,proto3" json:"dict,omitempty"`
+	Jobs        *pbJobState            `protobuf:"bytes,3,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	Log         *pbLogState            `protobuf:"bytes,4,opt,name=log,proto3" json:"log,omitempty"`
+	Maintenance *pbMaintenanceResult   `protobuf:"bytes,5,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
+	Table       *pbTableFormat         `protobuf:"bytes,6,opt,name=table,proto3" json:"table,omitempty"` // only with OpenPart.table. dict.entries then counts rows
+	// Only with OpenPart.table, and 0 before version 0.10: about how many rows one TableStep changes if they all exist, and if they are all new.
+	StepRows      uint32 `protobuf:"varint,7,opt,name=step_rows,json=stepRows,proto3" json:"step_rows,omitempty"`
+	StepNewRows   uint32 `protobuf:"varint,8,opt,name=step_new_rows,json=stepNewRows,proto3" json:"step_new_rows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10568,6 +10571,20 @@ func (x *pbOpenPartResult) GetTable() *pbTableFormat {
 		return x.Table
 	}
 	return nil
+}
+
+func (x *pbOpenPartResult) GetStepRows() uint32 {
+	if x != nil {
+		return x.StepRows
+	}
+	return 0
+}
+
+func (x *pbOpenPartResult) GetStepNewRows() uint32 {
+	if x != nil {
+		return x.StepNewRows
+	}
+	return 0
 }
 
 // Counts, only with OpenPart.count. entries: not expired ones. used, room: by and for entries. dropped: by the cache, before their end.
@@ -13385,8 +13402,8 @@ func (x *pbTableGatherResult) GetFound() []byte {
 	return nil
 }
 
-// A transaction on this node, answered like execute_steps. It changes the rows of its first ids at one instant, at least one, and as many as fit: about 960, or
-// a third of that if they are new. The answer has two 32-bit numbers: the ids that were processed, and the rows among them that existed.
+// A transaction on this node, answered like execute_steps. It changes the rows of its first ids at one instant, at least one, and as many as fit (see
+// OpenPartResult.step_rows). The answer has two 32-bit numbers: the ids that were processed, and the rows among them that existed.
 // A refusal as FULL names the part as its step. INVALID_ARGUMENT also if a new row would not be finite.
 type pbTableStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -15460,14 +15477,16 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"JobOptions\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\rR\battempts\"\f\n" +
 	"\n" +
-	"LogOptions\"\x83\x02\n" +
+	"LogOptions\"\xc4\x02\n" +
 	"\x0eOpenPartResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12'\n" +
 	"\x04dict\x18\x02 \x01(\v2\x13.mcomp.v1.DictStateR\x04dict\x12&\n" +
 	"\x04jobs\x18\x03 \x01(\v2\x12.mcomp.v1.JobStateR\x04jobs\x12$\n" +
 	"\x03log\x18\x04 \x01(\v2\x12.mcomp.v1.LogStateR\x03log\x12=\n" +
 	"\vmaintenance\x18\x05 \x01(\v2\x1b.mcomp.v1.MaintenanceResultR\vmaintenance\x12+\n" +
-	"\x05table\x18\x06 \x01(\v2\x15.mcomp.v1.TableFormatR\x05table\"\xae\x01\n" +
+	"\x05table\x18\x06 \x01(\v2\x15.mcomp.v1.TableFormatR\x05table\x12\x1b\n" +
+	"\tstep_rows\x18\a \x01(\rR\bstepRows\x12\"\n" +
+	"\rstep_new_rows\x18\b \x01(\rR\vstepNewRows\"\xae\x01\n" +
 	"\tDictState\x12/\n" +
 	"\aoptions\x18\x01 \x01(\v2\x15.mcomp.v1.DictOptionsR\aoptions\x12\x18\n" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x1d\n" +
