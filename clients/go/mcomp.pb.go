@@ -3296,6 +3296,7 @@ type pbHelloResult struct {
 	NodeCount         uint32                 `protobuf:"varint,17,opt,name=node_count,json=nodeCount,proto3" json:"node_count,omitempty"`                           // `nodes` plus the added nodes that have joined; it never decreases
 	SupportsAxes      bool                   `protobuf:"varint,31,opt,name=supports_axes,json=supportsAxes,proto3" json:"supports_axes,omitempty"`                  // false only for a served snapshot, which knows neither Rows nor Reduce
 	LogsChanges       bool                   `protobuf:"varint,32,opt,name=logs_changes,json=logsChanges,proto3" json:"logs_changes,omitempty"`                     // it writes all changes to a journal or a backup, including the gaps between the elements of an Update
+	LogsUpdates       bool                   `protobuf:"varint,34,opt,name=logs_updates,json=logsUpdates,proto3" json:"logs_updates,omitempty"`                     // it usually logs a long Update itself instead of its result, so the gaps cost little; false before version 0.10
 	SharedBufferBytes uint64                 `protobuf:"varint,33,opt,name=shared_buffer_bytes,json=sharedBufferBytes,proto3" json:"shared_buffer_bytes,omitempty"` // the size of the buffer that came with the Hello, if the node has accepted it for WriteShared; otherwise 0
 	StrictNames       bool                   `protobuf:"varint,30,opt,name=strict_names,json=strictNames,proto3" json:"strict_names,omitempty"`                     // always true: tells libraries of 0.8 to refuse a name that is the stored spelling of another
 	unknownFields     protoimpl.UnknownFields
@@ -3475,6 +3476,13 @@ func (x *pbHelloResult) GetSupportsAxes() bool {
 func (x *pbHelloResult) GetLogsChanges() bool {
 	if x != nil {
 		return x.LogsChanges
+	}
+	return false
+}
+
+func (x *pbHelloResult) GetLogsUpdates() bool {
+	if x != nil {
+		return x.LogsUpdates
 	}
 	return false
 }
@@ -14821,7 +14829,7 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\x0fsupports_growth\x18\r \x01(\bR\x0esupportsGrowth\x12-\n" +
 	"\x12protect_structures\x18\x0e \x01(\bR\x11protectStructures\x12\x1a\n" +
 	"\bobserver\x18\x0f \x01(\bR\bobserver\x121\n" +
-	"\x14overwrites_directory\x18\x14 \x01(\bR\x13overwritesDirectory\"\x8f\x06\n" +
+	"\x14overwrites_directory\x18\x14 \x01(\bR\x13overwritesDirectory\"\xb2\x06\n" +
 	"\vHelloResult\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x12\n" +
 	"\x04grid\x18\x02 \x01(\tR\x04grid\x12!\n" +
@@ -14850,7 +14858,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
 	"node_count\x18\x11 \x01(\rR\tnodeCount\x12#\n" +
 	"\rsupports_axes\x18\x1f \x01(\bR\fsupportsAxes\x12!\n" +
-	"\flogs_changes\x18  \x01(\bR\vlogsChanges\x12.\n" +
+	"\flogs_changes\x18  \x01(\bR\vlogsChanges\x12!\n" +
+	"\flogs_updates\x18\" \x01(\bR\vlogsUpdates\x12.\n" +
 	"\x13shared_buffer_bytes\x18! \x01(\x04R\x11sharedBufferBytes\x12!\n" +
 	"\fstrict_names\x18\x1e \x01(\bR\vstrictNames\"\\\n" +
 	"\vImpersonate\x12\x1a\n" +

@@ -206,6 +206,7 @@ type OperationCount = pbOperationCount
 //	DiskReason                 ReasonCode
 //	ReadLease                  bool // this primary has the setting read_lease, and a backup in sync that grants leases
 //	LeasedReads                uint64 // reads answered under a lease, without a round trip to the backup
+//	LogsUpdates                bool // its journal may hold updates instead of their results; false before version 0.10, and before a downgrade
 //	Comparison                 *CopyComparison // with copies = 2; absent if `partial`, and up to 0.9
 type StatusResult = pbStatusResult
 

@@ -699,6 +699,7 @@ type pbStatusResult struct {
 	DiskReason    pbReasonCode      `protobuf:"varint,143,opt,name=disk_reason,json=diskReason,proto3,enum=mcomp.v1.ReasonCode" json:"disk_reason,omitempty"`
 	ReadLease     bool              `protobuf:"varint,190,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`       // this primary has the setting read_lease, and a backup in sync that grants leases
 	LeasedReads   uint64            `protobuf:"varint,191,opt,name=leased_reads,json=leasedReads,proto3" json:"leased_reads,omitempty"` // reads answered under a lease, without a round trip to the backup
+	LogsUpdates   bool              `protobuf:"varint,241,opt,name=logs_updates,json=logsUpdates,proto3" json:"logs_updates,omitempty"` // its journal may hold updates instead of their results; false before version 0.10, and before a downgrade
 	Comparison    *pbCopyComparison `protobuf:"bytes,240,opt,name=comparison,proto3" json:"comparison,omitempty"`                       // with copies = 2; absent if `partial`, and up to 0.9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1553,6 +1554,13 @@ func (x *pbStatusResult) GetLeasedReads() uint64 {
 	return 0
 }
 
+func (x *pbStatusResult) GetLogsUpdates() bool {
+	if x != nil {
+		return x.LogsUpdates
+	}
+	return false
+}
+
 func (x *pbStatusResult) GetComparison() *pbCopyComparison {
 	if x != nil {
 		return x.Comparison
@@ -1857,7 +1865,7 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"\x0eOperationCount\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\x04R\x06errors\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xcb%\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xef%\n" +
 	"\fStatusResult\x12\x12\n" +
 	"\x04grid\x18\x01 \x01(\tR\x04grid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
@@ -1996,7 +2004,8 @@ const file_mcomp_status_proto_rawDesc = "" +
 	"diskReason\x12\x1e\n" +
 	"\n" +
 	"read_lease\x18\xbe\x01 \x01(\bR\treadLease\x12\"\n" +
-	"\fleased_reads\x18\xbf\x01 \x01(\x04R\vleasedReads\x129\n" +
+	"\fleased_reads\x18\xbf\x01 \x01(\x04R\vleasedReads\x12\"\n" +
+	"\flogs_updates\x18\xf1\x01 \x01(\bR\vlogsUpdates\x129\n" +
 	"\n" +
 	"comparison\x18\xf0\x01 \x01(\v2\x18.mcomp.v1.CopyComparisonR\n" +
 	"comparison\"\xe9\x03\n" +
