@@ -1113,6 +1113,7 @@ type pbRequest struct {
 	//	*pbRequest_TableStep
 	//	*pbRequest_TableSearch
 	//	*pbRequest_TableScan
+	//	*pbRequest_TableSearchExtended
 	//	*pbRequest_CreateTable
 	//	*pbRequest_CreateTrackingTable
 	Op            ispbRequest_Op `protobuf_oneof:"op"`
@@ -1745,6 +1746,15 @@ func (x *pbRequest) GetTableScan() *pbTableScan {
 	return nil
 }
 
+func (x *pbRequest) GetTableSearchExtended() *pbTableSearch {
+	if x != nil {
+		if x, ok := x.Op.(*pbRequest_TableSearchExtended); ok {
+			return x.TableSearchExtended
+		}
+	}
+	return nil
+}
+
 func (x *pbRequest) GetCreateTable() *pbCreateRegion {
 	if x != nil {
 		if x, ok := x.Op.(*pbRequest_CreateTable); ok {
@@ -2019,6 +2029,10 @@ type pbRequest_TableScan struct {
 	TableScan *pbTableScan `protobuf:"bytes,93,opt,name=table_scan,json=tableScan,proto3,oneof"`
 }
 
+type pbRequest_TableSearchExtended struct {
+	TableSearchExtended *pbTableSearch `protobuf:"bytes,89,opt,name=table_search_extended,json=tableSearchExtended,proto3,oneof"` // table_search with the fields that a node of 0.9 would ignore
+}
+
 type pbRequest_CreateTable struct {
 	// The same as create_region, and answered like it, as libraries of 0.9 send it for part 0 of a table.
 	CreateTable *pbCreateRegion `protobuf:"bytes,94,opt,name=create_table,json=createTable,proto3,oneof"`
@@ -2155,6 +2169,8 @@ func (*pbRequest_TableSearch) ispbRequest_Op() {}
 
 func (*pbRequest_TableScan) ispbRequest_Op() {}
 
+func (*pbRequest_TableSearchExtended) ispbRequest_Op() {}
+
 func (*pbRequest_CreateTable) ispbRequest_Op() {}
 
 func (*pbRequest_CreateTrackingTable) ispbRequest_Op() {}
@@ -2221,6 +2237,7 @@ type pbResponse struct {
 	//	*pbResponse_TableGather
 	//	*pbResponse_TableSearch
 	//	*pbResponse_TableScan
+	//	*pbResponse_TableSearchExtended
 	Result        ispbResponse_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2777,6 +2794,15 @@ func (x *pbResponse) GetTableScan() *pbTableScanResult {
 	return nil
 }
 
+func (x *pbResponse) GetTableSearchExtended() *pbTableSearchResult {
+	if x != nil {
+		if x, ok := x.Result.(*pbResponse_TableSearchExtended); ok {
+			return x.TableSearchExtended
+		}
+	}
+	return nil
+}
+
 type ispbResponse_Result interface {
 	ispbResponse_Result()
 }
@@ -2998,6 +3024,10 @@ type pbResponse_TableScan struct {
 	TableScan *pbTableScanResult `protobuf:"bytes,93,opt,name=table_scan,json=tableScan,proto3,oneof"`
 }
 
+type pbResponse_TableSearchExtended struct {
+	TableSearchExtended *pbTableSearchResult `protobuf:"bytes,89,opt,name=table_search_extended,json=tableSearchExtended,proto3,oneof"`
+}
+
 func (*pbResponse_Hello) ispbResponse_Result() {}
 
 func (*pbResponse_Read) ispbResponse_Result() {}
@@ -3105,6 +3135,8 @@ func (*pbResponse_TableGather) ispbResponse_Result() {}
 func (*pbResponse_TableSearch) ispbResponse_Result() {}
 
 func (*pbResponse_TableScan) ispbResponse_Result() {}
+
+func (*pbResponse_TableSearchExtended) ispbResponse_Result() {}
 
 // The first request on each connection. Any other request before it is answered FAILED_PRECONDITION.
 // What the client leaves at zero or empty it does not claim, and the node does not check; what it
@@ -13619,13 +13651,20 @@ func (x *pbTableSlice) GetCursor() uint64 {
 	return 0
 }
 
-// Finds the rows with the greatest dot product with each query.
+// Finds the rows with the greatest score for each query, which by default is the dot product. Of equal scores, the lower id is better: integers are ordered
+// by value, and texts by their bytes.
 type pbTableSearch struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slice         *pbTableSlice          `protobuf:"bytes,1,opt,name=slice,proto3" json:"slice,omitempty"`
-	Queries       []byte                 `protobuf:"bytes,2,opt,name=queries,proto3" json:"queries,omitempty"` // 1 to 256, of `width` finite floats each
-	K             uint32                 `protobuf:"varint,3,opt,name=k,proto3" json:"k,omitempty"`            // 1 to 1000. Times the number of queries, at most 16384, or 1000 with ids of text
-	Cosine        bool                   `protobuf:"varint,4,opt,name=cosine,proto3" json:"cosine,omitempty"`  // divide by both norms. The cosine with a zero vector is 0
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Slice   *pbTableSlice          `protobuf:"bytes,1,opt,name=slice,proto3" json:"slice,omitempty"`
+	Queries []byte                 `protobuf:"bytes,2,opt,name=queries,proto3" json:"queries,omitempty"` // 1 to 256, of `width` finite floats each
+	K       uint32                 `protobuf:"varint,3,opt,name=k,proto3" json:"k,omitempty"`            // 1 or more. Times the number of queries, at most 16384, or 1000 with ids of text
+	Cosine  bool                   `protobuf:"varint,4,opt,name=cosine,proto3" json:"cosine,omitempty"`  // divide by both norms. The cosine with a zero vector is 0
+	// These fields need table_search_extended. A list has up to 65536 ids, encoded as in TableIds. Use at most one of the two lists.
+	Euclidean bool   `protobuf:"varint,5,opt,name=euclidean,proto3" json:"euclidean,omitempty"` // the score is the negated Euclidean distance
+	Exclude   []byte `protobuf:"bytes,6,opt,name=exclude,proto3" json:"exclude,omitempty"`      // ids whose rows are skipped
+	// Distinct ids of this part, whose rows are searched in place of the slice. If the result's cursor is not 0, the node has searched only that many: send the
+	// others again.
+	Among         []byte `protobuf:"bytes,7,opt,name=among,proto3" json:"among,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13686,6 +13725,27 @@ func (x *pbTableSearch) GetCosine() bool {
 		return x.Cosine
 	}
 	return false
+}
+
+func (x *pbTableSearch) GetEuclidean() bool {
+	if x != nil {
+		return x.Euclidean
+	}
+	return false
+}
+
+func (x *pbTableSearch) GetExclude() []byte {
+	if x != nil {
+		return x.Exclude
+	}
+	return nil
+}
+
+func (x *pbTableSearch) GetAmong() []byte {
+	if x != nil {
+		return x.Among
+	}
+	return nil
 }
 
 type pbTableSearchResult struct {
@@ -14656,7 +14716,7 @@ var file_mcomp_mcomp_proto protoreflect.FileDescriptor
 
 const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
-	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\xe4\x1b\n" +
+	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\xb1\x1c\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14735,10 +14795,11 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"table_step\x18[ \x01(\v2\x13.mcomp.v1.TableStepH\x00R\ttableStep\x12:\n" +
 	"\ftable_search\x18\\ \x01(\v2\x15.mcomp.v1.TableSearchH\x00R\vtableSearch\x124\n" +
 	"\n" +
-	"table_scan\x18] \x01(\v2\x13.mcomp.v1.TableScanH\x00R\ttableScan\x12;\n" +
+	"table_scan\x18] \x01(\v2\x13.mcomp.v1.TableScanH\x00R\ttableScan\x12K\n" +
+	"\x15table_search_extended\x18Y \x01(\v2\x15.mcomp.v1.TableSearchH\x00R\x13tableSearchExtended\x12;\n" +
 	"\fcreate_table\x18^ \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\vcreateTable\x12L\n" +
 	"\x15create_tracking_table\x18b \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\x13createTrackingTableB\x04\n" +
-	"\x02op\"\xf3\x19\n" +
+	"\x02op\"\xc6\x1a\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12(\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x10.mcomp.v1.StatusR\x06status\x12\x18\n" +
@@ -14809,7 +14870,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\ftable_gather\x18Z \x01(\v2\x1b.mcomp.v1.TableGatherResultH\x00R\vtableGather\x12@\n" +
 	"\ftable_search\x18\\ \x01(\v2\x1b.mcomp.v1.TableSearchResultH\x00R\vtableSearch\x12:\n" +
 	"\n" +
-	"table_scan\x18] \x01(\v2\x19.mcomp.v1.TableScanResultH\x00R\ttableScanB\b\n" +
+	"table_scan\x18] \x01(\v2\x19.mcomp.v1.TableScanResultH\x00R\ttableScan\x12Q\n" +
+	"\x15table_search_extended\x18Y \x01(\v2\x1b.mcomp.v1.TableSearchResultH\x00R\x13tableSearchExtendedB\b\n" +
 	"\x06result\"\xa2\x04\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x12\n" +
@@ -15745,12 +15807,15 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
 	"hash_first\x18\x02 \x01(\aR\thashFirst\x12\x1b\n" +
 	"\thash_last\x18\x03 \x01(\aR\bhashLast\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\x04R\x06cursor\"y\n" +
+	"\x06cursor\x18\x04 \x01(\x04R\x06cursor\"\xc7\x01\n" +
 	"\vTableSearch\x12*\n" +
 	"\x05slice\x18\x01 \x01(\v2\x14.mcomp.v1.TableSliceR\x05slice\x12\x18\n" +
 	"\aqueries\x18\x02 \x01(\fR\aqueries\x12\f\n" +
 	"\x01k\x18\x03 \x01(\rR\x01k\x12\x16\n" +
-	"\x06cosine\x18\x04 \x01(\bR\x06cosine\"U\n" +
+	"\x06cosine\x18\x04 \x01(\bR\x06cosine\x12\x1c\n" +
+	"\teuclidean\x18\x05 \x01(\bR\teuclidean\x12\x18\n" +
+	"\aexclude\x18\x06 \x01(\fR\aexclude\x12\x14\n" +
+	"\x05among\x18\a \x01(\fR\x05among\"U\n" +
 	"\x11TableSearchResult\x12\x10\n" +
 	"\x03ids\x18\x01 \x01(\fR\x03ids\x12\x16\n" +
 	"\x06scores\x18\x02 \x01(\fR\x06scores\x12\x16\n" +
@@ -16144,205 +16209,207 @@ var file_mcomp_mcomp_proto_depIdxs = []int32{
 	165, // 60: mcomp.v1.Request.table_step:type_name -> mcomp.v1.TableStep
 	168, // 61: mcomp.v1.Request.table_search:type_name -> mcomp.v1.TableSearch
 	170, // 62: mcomp.v1.Request.table_scan:type_name -> mcomp.v1.TableScan
-	27,  // 63: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
-	27,  // 64: mcomp.v1.Request.create_tracking_table:type_name -> mcomp.v1.CreateRegion
-	0,   // 65: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
-	184, // 66: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
-	19,  // 67: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
-	42,  // 68: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
-	44,  // 69: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
-	47,  // 70: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
-	49,  // 71: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
-	51,  // 72: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
-	185, // 73: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
-	62,  // 74: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
-	71,  // 75: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
-	73,  // 76: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
-	75,  // 77: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
-	67,  // 78: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
-	23,  // 79: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
-	69,  // 80: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
-	55,  // 81: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
-	77,  // 82: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
-	79,  // 83: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
-	88,  // 84: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
-	95,  // 85: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
-	97,  // 86: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
-	99,  // 87: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
-	102, // 88: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
-	105, // 89: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
-	65,  // 90: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
-	108, // 91: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
-	110, // 92: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
-	112, // 93: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
-	114, // 94: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
-	57,  // 95: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
-	61,  // 96: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
-	25,  // 97: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
-	125, // 98: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
-	150, // 99: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
-	152, // 100: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
-	180, // 101: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
-	182, // 102: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
-	154, // 103: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
-	158, // 104: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
-	158, // 105: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
-	147, // 106: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
-	174, // 107: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
-	176, // 108: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
-	21,  // 109: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
-	28,  // 110: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
-	30,  // 111: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
-	32,  // 112: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
-	34,  // 113: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
-	37,  // 114: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
-	40,  // 115: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
-	178, // 116: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
-	92,  // 117: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
-	164, // 118: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
-	169, // 119: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
-	171, // 120: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
-	1,   // 121: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
-	186, // 122: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
-	39,  // 123: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
-	26,  // 124: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
-	26,  // 125: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
-	26,  // 126: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
-	26,  // 127: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
-	26,  // 128: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
-	26,  // 129: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
-	36,  // 130: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
-	39,  // 131: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
-	80,  // 132: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
-	41,  // 133: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
-	43,  // 134: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
-	58,  // 135: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
-	59,  // 136: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
-	59,  // 137: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
-	5,   // 138: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
-	187, // 139: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
-	64,  // 140: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
-	184, // 141: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
-	6,   // 142: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
-	7,   // 143: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
-	80,  // 144: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
-	82,  // 145: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
-	41,  // 146: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
-	43,  // 147: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
-	46,  // 148: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
-	129, // 149: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
-	80,  // 150: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
-	83,  // 151: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
-	80,  // 152: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
-	83,  // 153: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
-	81,  // 154: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
-	80,  // 155: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
-	80,  // 156: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
-	80,  // 157: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
-	8,   // 158: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
-	9,   // 159: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
-	8,   // 160: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
-	146, // 161: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
-	3,   // 162: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
-	80,  // 163: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
-	90,  // 164: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
-	10,  // 165: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
-	2,   // 166: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
-	2,   // 167: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
-	11,  // 168: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
-	2,   // 169: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
-	80,  // 170: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
-	94,  // 171: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
-	100, // 172: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
-	103, // 173: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
-	188, // 174: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
-	106, // 175: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
-	116, // 176: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
-	115, // 177: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
-	117, // 178: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
-	122, // 179: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
-	123, // 180: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
-	124, // 181: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
-	120, // 182: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
-	161, // 183: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
-	126, // 184: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
-	127, // 185: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
-	128, // 186: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
-	121, // 187: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
-	160, // 188: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
-	122, // 189: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
-	123, // 190: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
-	117, // 191: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
-	130, // 192: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
-	131, // 193: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
-	132, // 194: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
-	133, // 195: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
-	134, // 196: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
-	135, // 197: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
-	137, // 198: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
-	141, // 199: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
-	142, // 200: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
-	143, // 201: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
-	144, // 202: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
-	145, // 203: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
-	133, // 204: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
-	130, // 205: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
-	132, // 206: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
-	136, // 207: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
-	138, // 208: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
-	139, // 209: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
-	140, // 210: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
-	118, // 211: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
-	118, // 212: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
-	118, // 213: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
-	118, // 214: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
-	148, // 215: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
-	118, // 216: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
-	147, // 217: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
-	172, // 218: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
-	118, // 219: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
-	117, // 220: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
-	148, // 221: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
-	117, // 222: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
-	148, // 223: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
-	117, // 224: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
-	148, // 225: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
-	117, // 226: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
-	156, // 227: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
-	118, // 228: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
-	117, // 229: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
-	117, // 230: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
-	133, // 231: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
-	12,  // 232: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
-	13,  // 233: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
-	14,  // 234: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
-	160, // 235: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
-	122, // 236: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
-	117, // 237: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
-	162, // 238: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
-	80,  // 239: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
-	166, // 240: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
-	162, // 241: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
-	15,  // 242: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
-	117, // 243: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
-	167, // 244: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
-	167, // 245: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
-	118, // 246: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
-	4,   // 247: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
-	117, // 248: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
-	172, // 249: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
-	117, // 250: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
-	117, // 251: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
-	117, // 252: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
-	172, // 253: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
-	117, // 254: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
-	183, // 255: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
-	118, // 256: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
-	257, // [257:257] is the sub-list for method output_type
-	257, // [257:257] is the sub-list for method input_type
-	257, // [257:257] is the sub-list for extension type_name
-	257, // [257:257] is the sub-list for extension extendee
-	0,   // [0:257] is the sub-list for field type_name
+	168, // 63: mcomp.v1.Request.table_search_extended:type_name -> mcomp.v1.TableSearch
+	27,  // 64: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
+	27,  // 65: mcomp.v1.Request.create_tracking_table:type_name -> mcomp.v1.CreateRegion
+	0,   // 66: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
+	184, // 67: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
+	19,  // 68: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
+	42,  // 69: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
+	44,  // 70: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
+	47,  // 71: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
+	49,  // 72: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
+	51,  // 73: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
+	185, // 74: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
+	62,  // 75: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
+	71,  // 76: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
+	73,  // 77: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
+	75,  // 78: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
+	67,  // 79: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
+	23,  // 80: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
+	69,  // 81: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
+	55,  // 82: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
+	77,  // 83: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
+	79,  // 84: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
+	88,  // 85: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
+	95,  // 86: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
+	97,  // 87: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
+	99,  // 88: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
+	102, // 89: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
+	105, // 90: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
+	65,  // 91: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
+	108, // 92: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
+	110, // 93: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
+	112, // 94: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
+	114, // 95: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
+	57,  // 96: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
+	61,  // 97: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
+	25,  // 98: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
+	125, // 99: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
+	150, // 100: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
+	152, // 101: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
+	180, // 102: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
+	182, // 103: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
+	154, // 104: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
+	158, // 105: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
+	158, // 106: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
+	147, // 107: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
+	174, // 108: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
+	176, // 109: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
+	21,  // 110: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
+	28,  // 111: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
+	30,  // 112: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
+	32,  // 113: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
+	34,  // 114: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
+	37,  // 115: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
+	40,  // 116: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
+	178, // 117: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
+	92,  // 118: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
+	164, // 119: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
+	169, // 120: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
+	171, // 121: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
+	169, // 122: mcomp.v1.Response.table_search_extended:type_name -> mcomp.v1.TableSearchResult
+	1,   // 123: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
+	186, // 124: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
+	39,  // 125: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
+	26,  // 126: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
+	26,  // 127: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 128: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 129: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
+	26,  // 130: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
+	26,  // 131: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
+	36,  // 132: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
+	39,  // 133: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
+	80,  // 134: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
+	41,  // 135: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
+	43,  // 136: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
+	58,  // 137: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
+	59,  // 138: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
+	59,  // 139: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
+	5,   // 140: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
+	187, // 141: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
+	64,  // 142: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
+	184, // 143: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
+	6,   // 144: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
+	7,   // 145: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
+	80,  // 146: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
+	82,  // 147: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
+	41,  // 148: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
+	43,  // 149: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
+	46,  // 150: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
+	129, // 151: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
+	80,  // 152: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
+	83,  // 153: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
+	80,  // 154: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
+	83,  // 155: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
+	81,  // 156: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
+	80,  // 157: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
+	80,  // 158: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
+	80,  // 159: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
+	8,   // 160: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
+	9,   // 161: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
+	8,   // 162: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
+	146, // 163: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
+	3,   // 164: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
+	80,  // 165: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
+	90,  // 166: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
+	10,  // 167: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
+	2,   // 168: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
+	2,   // 169: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
+	11,  // 170: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
+	2,   // 171: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
+	80,  // 172: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
+	94,  // 173: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
+	100, // 174: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
+	103, // 175: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
+	188, // 176: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
+	106, // 177: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
+	116, // 178: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
+	115, // 179: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
+	117, // 180: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
+	122, // 181: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
+	123, // 182: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
+	124, // 183: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
+	120, // 184: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
+	161, // 185: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
+	126, // 186: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
+	127, // 187: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
+	128, // 188: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
+	121, // 189: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
+	160, // 190: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
+	122, // 191: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
+	123, // 192: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
+	117, // 193: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
+	130, // 194: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
+	131, // 195: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
+	132, // 196: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
+	133, // 197: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
+	134, // 198: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
+	135, // 199: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
+	137, // 200: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
+	141, // 201: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
+	142, // 202: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
+	143, // 203: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
+	144, // 204: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
+	145, // 205: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
+	133, // 206: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
+	130, // 207: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
+	132, // 208: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
+	136, // 209: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
+	138, // 210: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
+	139, // 211: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
+	140, // 212: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
+	118, // 213: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
+	118, // 214: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
+	118, // 215: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
+	118, // 216: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
+	148, // 217: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
+	118, // 218: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
+	147, // 219: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
+	172, // 220: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
+	118, // 221: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
+	117, // 222: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
+	148, // 223: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
+	117, // 224: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
+	148, // 225: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
+	117, // 226: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
+	148, // 227: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
+	117, // 228: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
+	156, // 229: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
+	118, // 230: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
+	117, // 231: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
+	117, // 232: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
+	133, // 233: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
+	12,  // 234: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
+	13,  // 235: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
+	14,  // 236: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
+	160, // 237: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
+	122, // 238: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
+	117, // 239: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
+	162, // 240: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
+	80,  // 241: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
+	166, // 242: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
+	162, // 243: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
+	15,  // 244: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
+	117, // 245: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
+	167, // 246: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
+	167, // 247: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
+	118, // 248: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
+	4,   // 249: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
+	117, // 250: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
+	172, // 251: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
+	117, // 252: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
+	117, // 253: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
+	117, // 254: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
+	172, // 255: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
+	117, // 256: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
+	183, // 257: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
+	118, // 258: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
+	259, // [259:259] is the sub-list for method output_type
+	259, // [259:259] is the sub-list for method input_type
+	259, // [259:259] is the sub-list for extension type_name
+	259, // [259:259] is the sub-list for extension extendee
+	0,   // [0:259] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_mcomp_proto_init() }
@@ -16415,6 +16482,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbRequest_TableStep)(nil),
 		(*pbRequest_TableSearch)(nil),
 		(*pbRequest_TableScan)(nil),
+		(*pbRequest_TableSearchExtended)(nil),
 		(*pbRequest_CreateTable)(nil),
 		(*pbRequest_CreateTrackingTable)(nil),
 	}
@@ -16473,6 +16541,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbResponse_TableGather)(nil),
 		(*pbResponse_TableSearch)(nil),
 		(*pbResponse_TableScan)(nil),
+		(*pbResponse_TableSearchExtended)(nil),
 	}
 	file_mcomp_mcomp_proto_msgTypes[102].OneofWrappers = []any{
 		(*pbValue_Data)(nil),

@@ -88,6 +88,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "table_gather": ({"ids": TABLE_IDS}, READERS),
     "table_step": ({"change": {"ids": TABLE_IDS, "operation": 5}}, WRITERS),
     "table_search": ({"slice": {"part": {**PART, "id": 1}}, "queries": bytes(4), "k": 1}, READERS),
+    "table_search_extended": ({"slice": {"part": {**PART, "id": 1}}, "queries": bytes(4), "k": 1}, READERS),
     "table_scan": ({"slice": {"part": {**PART, "id": 1}}}, READERS),
     "execute_steps": ({"items": {"steps": [{"part": PART, "dict_check": {"key": b"x"}}]}}, WRITERS),
     "prepare_steps": (

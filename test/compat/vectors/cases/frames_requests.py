@@ -363,6 +363,8 @@ def table_rows():
     yield "table_gather", {"id": 35, "tableGather": {"ids": ids, "withState": True}}, None
     yield "table_step", {"id": 35, "tableStep": {"id": TXN, "change": change}}, None
     yield "table_search", {"id": 35, "tableSearch": {"slice": piece, "queries": one, "k": 10, "cosine": True}}, None
+    yield "table_search_extended", {"id": 35, "tableSearchExtended": {"slice": piece, "queries": one, "k": 16384, "euclidean": True, "exclude": one}}, None
+    yield "table_search_among", {"id": 35, "tableSearchExtended": {"slice": piece, "queries": one, "k": 1, "among": one}}, None
     yield "table_scan", {"id": 35, "tableScan": {"slice": piece}}, None
     yield "table_scan_idle", {"id": 35, "tableScan": {"slice": piece, "idleMs": BIG}}, None
 

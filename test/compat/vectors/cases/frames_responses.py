@@ -144,6 +144,7 @@ def table_rows():
     head, ids, one = {"id": 35, "status": "STATUS_OK"}, b(b"12345678"), b(b"\0\0\x80\x3f")
     yield "table_gather_result", {**head, "tableGather": {"rows": one, "found": b(b"\1")}}
     yield "table_search_result", {**head, "tableSearch": {"ids": ids, "scores": one, "cursor": BIG}}
+    yield "table_search_extended_result", {**head, "tableSearchExtended": {"ids": ids, "scores": one}}
     yield "table_scan_result", {**head, "tableScan": {"ids": ids, "cursor": BIG}}
 
 

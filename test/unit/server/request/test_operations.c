@@ -82,6 +82,7 @@ static const struct expected {
     {"table_gather", "table-gather", "other", true, true},
     {"table_step", "table-step", "transaction", true, false},
     {"table_search", "table-search", "other", true, true},
+    {"table_search_extended", "table-search", "other", true, true},
     {"table_scan", "table-scan", "other", true, true},
     {"create_table", "create-region", "other", false, true},
     {"create_tracking_table", "create-region", "other", false, true},
