@@ -13,6 +13,7 @@ from typing import Any
 
 import numpy as np
 
+from .._base.tensors import to_host
 from .base import ArrayBase
 from .box_updates import try_assign
 from .selection import Selection, is_advanced, select_rows
@@ -82,7 +83,7 @@ def _copy(source: Array) -> Array:
 def to_local(target: ArrayBase, value: Any, dtype: Any) -> Array:
     """Returns the value as a NumPy array that neither writes to the target nor other asyncio tasks can change."""
     _warn_of_mask(value)
-    found = np.asarray(np.asarray(value) if isinstance(value, ArrayBase) else value, dtype)
+    found = np.asarray(np.asarray(value) if isinstance(value, ArrayBase) else to_host(value), dtype)
     return _copy(found) if target.store.is_async or may_alias(target, found) else found
 
 

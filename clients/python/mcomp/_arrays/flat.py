@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from .._base.tensors import to_host
 from .._base.wire import MULTI_RANGES_MAX
 from .assign import to_local
 from .atomic import try_assign_atomically
@@ -152,7 +153,7 @@ def _apply_mode(indices: Any, length: int, mode: str) -> Any:
     found = (
         indices.astype(np.int64, casting="same_kind")
         if isinstance(indices, np.ndarray)
-        else np.asarray(indices, np.int64)
+        else np.asarray(to_host(indices), np.int64)
     )
     if mode not in ("raise", "wrap", "clip"):
         raise ValueError(f"mode must be 'raise', 'wrap' or 'clip', not {mode!r}")

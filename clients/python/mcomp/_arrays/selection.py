@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from .._base.tensors import to_host
 from .strided import Array, Strided, as_tuple
 
 BASIC_TYPES = frozenset((int, slice, str, type(None), type(...)))
@@ -65,7 +66,7 @@ def is_element(key: Any, selected: Strided) -> bool:
 def _is_integer(item: Any) -> bool:
     if type(item) in BASIC_TYPES:
         return isinstance(item, int)
-    return getattr(item, "ndim", None) == 0 and np.asarray(item).dtype.kind in "iu"
+    return getattr(item, "ndim", None) == 0 and np.asarray(to_host(item)).dtype.kind in "iu"
 
 
 def resolve_key(key: Any, ndim: int) -> Any:
@@ -77,7 +78,7 @@ def resolve_key(key: Any, ndim: int) -> Any:
     are_integers = list(map(_is_integer, items))
     selects_element = sum(are_integers) == ndim == sum(not isinstance(item, str) for item in items)
     resolved = tuple(
-        operator.index(np.asarray(item))
+        operator.index(np.asarray(to_host(item)))
         if is_integer and (selects_element or not isinstance(item, np.ndarray))
         else item
         for item, is_integer in zip(items, are_integers)
@@ -89,7 +90,7 @@ def _to_index(item: Any) -> Any:
     """Converts an item of a key to an array, unless it is a slice, None or an ellipsis."""
     if item is None or item is ... or isinstance(item, slice):
         return item
-    index = np.asarray(item)
+    index = np.asarray(to_host(item))
     if not index.size and not hasattr(item, "dtype"):
         return index.astype(np.int64)
     if index.dtype.kind not in "biu":

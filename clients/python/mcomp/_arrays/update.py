@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from .._base.tensors import to_host
 from .arithmetic import BASIC, WRAPPING
 from .assign import Spool, float_errors_raise, may_alias, read_block, rearrange
 from .atomic import try_update, update_rows
@@ -22,7 +23,7 @@ async def _open_operand(value: Any) -> Any:
     """Returns a scalar, which has its own rules of type promotion, or an array. A large grid array is not read yet."""
     if isinstance(value, ArrayBase):
         return await value._fetch() if value.size <= value._block_size else value
-    return value if np.isscalar(value) else np.asarray(value)
+    return value if np.isscalar(value) else np.asarray(to_host(value))
 
 
 def _broadcast(operand: Any, shape: tuple[int, ...]) -> Any:
@@ -132,7 +133,7 @@ async def update_element(element: ArrayBase, ufunc: Any, operation: Callable[[An
     """Does ``element[()] = operation(element[()], value)``. Unlike a ufunc, that converts any result to the element's
     type."""
     element._check_writable()
-    value = (await value._fetch())[()] if isinstance(value, ArrayBase) else value
+    value = (await value._fetch())[()] if isinstance(value, ArrayBase) else to_host(value)
     if np.isscalar(value):
         is_valid = False
         with contextlib.suppress(TypeError, OverflowError):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from .._base.tensors import to_host
 from .array import GridArray
 from .assign import assign, assign_rows
 from .atomic import update_at
@@ -81,7 +82,7 @@ class AsyncSelection(np.lib.mixins.NDArrayOperatorsMixin):
 
     async def write(self, value: Any) -> None:
         """Write ``value``, as ``a[key] = value`` would in NumPy."""
-        await self._assign(value)
+        await self._assign(to_host(value))
 
     def __await__(self) -> Generator[Any, None, Any]:
         return self.read().__await__()
@@ -121,12 +122,12 @@ class AsyncGridArray(ArrayBase):
 
     async def write(self, value: Any) -> None:
         """Write ``value``, as ``a[...] = value`` would in NumPy."""
-        await assign(self, value)
+        await assign(self, to_host(value))
 
     async def fill(self, value: Any) -> None:
         """Set all elements to a scalar."""
         element = np.zeros((), self.dtype)
-        element.fill(value)
+        element.fill(to_host(value))
         await assign(self, element)
 
     async def add_at(self, key: Any, values: Any) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 
 from .._base import wire
+from .._base.tensors import to_host
 from .._structures.layout import Layout, PartLocation
 from ..errors import InvalidArgument, ProtocolError
 
@@ -66,6 +67,7 @@ class Ids:
     def __init__(self, id_type: int, given: Any) -> None:
         self.texts: list[bytes] | None = None  # by key
         self.bytes_max = 8  # of one id in a request
+        given = to_host(given)
         array = np.asarray(given, object) if id_type == TEXT else _convert_integers(given, DTYPES[id_type])
         self.shape, self.flat = array.shape, array.ravel()
         self.keys = self.flat

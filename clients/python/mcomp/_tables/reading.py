@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from .._base import wire
+from .._base.tensors import to_host
 from .._conn.ops import Question
 from .._data.driver import Steps
 from .._data.retries import NO_RETRIES
@@ -25,7 +26,7 @@ Search, SliceMessage = wire.MESSAGES["mcomp.v1.TableSearch"], wire.MESSAGES["mco
 
 def convert_floats(given: Any, what: str, limit: float = np.inf) -> Array:
     """Returns an array of float32. Raises InvalidArgument unless all magnitudes are below the limit."""
-    array = np.asarray(given)
+    array = np.asarray(to_host(given))
     if array.dtype != "<f4":
         if array.dtype.kind not in "fiub":
             raise TypeError(f"{what} are real numbers, not {array.dtype}")
