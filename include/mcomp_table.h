@@ -27,13 +27,20 @@ extern "C" {
 struct mcomp_table; /* thread-safe */
 
 enum mcomp_id_type { MCOMP_ID_INT64 = 1, MCOMP_ID_UINT64, MCOMP_ID_TEXT };
-enum mcomp_metric { MCOMP_METRIC_DOT, MCOMP_METRIC_COSINE };
+enum mcomp_metric { MCOMP_METRIC_DOT, MCOMP_METRIC_COSINE, MCOMP_METRIC_EUCLIDEAN };
+
+/** Ids in any order, which may repeat. Only the array of the table's kind of ids is used. */
+struct mcomp_id_list {
+    const int64_t *ids;
+    const char *const *text_ids;
+    size_t count;
+};
 
 /** A row that a search has found. */
 struct mcomp_match {
     int64_t id;          /* cast it if the ids are unsigned; 0 if they are text */
     const char *text_id; /* NULL if the ids are integers */
-    float score;
+    float score;         /* the dot product, cosine or distance */
 };
 
 /** Opens a table that exists.
@@ -62,15 +69,28 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_table_get_text(struct mcomp_t
                                                                   size_t count, float *rows, uint8_t *found,
                                                                   uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Finds the `k` stored rows with the greatest scores for each query, which is a row of floats. The search is exact.
- *  *per_query becomes `k`, or the number of rows if that is less. *matches has that many for each query, the best
- * first. Owns:   on OK, the caller frees *matches with free(). That also frees the texts. Errors: INVALID_ARGUMENT  `k`
- * is not from 1 to 1000, there are no queries or over 65536, or a number is not finite ABORTED           the table was
- * replaced during the search */
+/** Finds the `k` best stored rows for each query, which is a row of floats: those with the greatest dot product or
+ *  cosine, or the least distance. The search is exact, and starts again if the table is replaced meanwhile.
+ *  *per_query becomes `k`, or the number of rows if that is less. *matches has that many for each query, with the best
+ *  first, and equal scores in the order of their ids.
+ *  Owns:   on OK, the caller frees *matches with free(). That also frees the texts.
+ *  Errors: INVALID_ARGUMENT  `k` is not from 1 to 16384, or to 1000 with text ids; there are no queries or over 65536;
+ *                            a number is not finite
+ *          UNIMPLEMENTED     a server of 0.9 was asked for distances, or for over 1000 rows
+ *          ABORTED           the table was replaced during each of eight attempts */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_table_top_k(struct mcomp_table *table, const float *queries,
                                                                size_t query_count, uint32_t k, enum mcomp_metric metric,
                                                                struct mcomp_match **matches, size_t *per_query,
                                                                uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Like mcomp_table_top_k(), but skips the rows in `exclude`, and considers only those in `among`. Either may be NULL,
+ *  whereas an empty `among` finds nothing. The lists apply to all queries, and may have ids without a stored row.
+ *  Errors: INVALID_ARGUMENT  also if an id is invalid or of the other kind, or `exclude` has over 1000000
+ *          UNIMPLEMENTED     also if a server of 0.9 was given ids */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_table_top_k_filtered(
+    struct mcomp_table *table, const float *queries, size_t query_count, uint32_t k, enum mcomp_metric metric,
+    const struct mcomp_id_list *exclude, const struct mcomp_id_list *among, struct mcomp_match **matches,
+    size_t *per_query, uint32_t timeout_ms, struct mcomp_error *error);
 
 #ifdef __cplusplus
 }

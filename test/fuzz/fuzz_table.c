@@ -45,7 +45,8 @@ static void check_block(const struct table_format *format, const uint8_t *data, 
     for (size_t at = 0; at < DICT_BLOCK_BYTES && bytes > 0; at++)
         block[at] = data[at % bytes];
     int count = table_block_list(format, block, format->width * 4, rows, key_bytes);
-    MC_ASSERT(table_best_init(&best, format, 1, 1) && scorer_init(&scorer, format->width, query, 1, bytes % 2));
+    MC_ASSERT(table_best_init(&best, format, 1, 1) &&
+              scorer_init(&scorer, format->width, query, 1, (enum table_metric)(bytes % 3)));
     for (int i = 0; i < count; i++) {
         MC_ASSERT(rows[i] - key_bytes[i] >= block && rows[i] + format->width * 4 <= block + DICT_BLOCK_BYTES);
         (void)scorer_run(&scorer, rows + i, 1, (uint32_t)(count - i), &best);

@@ -5,7 +5,11 @@
 
 #include "core/structures/table.h"
 
-#define TABLE_BEST_PADDING 32u /* `floor` may be read up to a multiple of this many queries. */
+#define TABLE_BEST_PADDING 32u      /* `floor` may be read up to a multiple of this many queries. */
+#define TABLE_FILTER_IDS_MAX 65536u /* Ids in the `exclude` or `among` of one request. */
+
+/** The score of TABLE_EUCLIDEAN is the negated distance, so that a greater score is always better. */
+enum table_metric { TABLE_DOT, TABLE_COSINE, TABLE_EUCLIDEAN };
 
 struct table_match {
     float score;
@@ -15,10 +19,10 @@ struct table_match {
 
 struct table_best {
     uint32_t queries, k;
+    enum table_id_type id_type;
     uint32_t *count;           /* For each query, the number of its matches. */
-    struct table_match *match; /* For each query, k places: a heap with the lowest score first. */
-    /* For each query, the score to beat, or NaN while it has free places. So test with !(score <= floor). */
-    float *floor;
+    struct table_match *match; /* For each query, k places: a heap with the worst match first. */
+    float *floor;              /* For each query, a lower bound of the scores that can still be added. */
     uint8_t *ids;
 };
 
@@ -27,7 +31,11 @@ MUST_CHECK bool table_best_init(struct table_best *best, const struct table_form
                                 uint32_t k);
 void table_best_free(struct table_best *best);
 
-/** Copies a valid id if its score is among the query's best. NaN counts as minus infinity. */
+/** Removes all matches. */
+void table_best_clear(struct table_best *best);
+
+/** Copies a valid id if its score is among the query's best. Of equal scores, the lower id is better: integers are
+ *  ordered by value, and texts by their bytes. NaN counts as minus infinity. */
 void table_best_add(struct table_best *best, uint32_t query, float score, struct table_id id);
 
 /** Sorts the matches of each query, the best first. Nothing may be added afterwards. */

@@ -8,9 +8,14 @@
 #define GROUP 4u /* Rows that are scored together. */
 #define LINE_BYTES 64u
 #define PREFETCH_BYTES 4096u
-#define PANEL_QUERIES_MIN 7u /* With fewer, too many lanes of a panel would be unused. */
+#define PANEL_QUERIES_MIN 7u                /* With fewer, too many lanes of a panel would be unused. */
+#define SQUARES_MIN (FLT_MIN / FLT_EPSILON) /* A smaller sum of squares may have lost its precision by underflow. */
+
+/* What two weights, or vectors of them, add to a dot product or to a squared distance. */
+#define TERM(a, b, is_distance) ((is_distance) ? ((a) - (b)) * ((a) - (b)) : (a) * (b))
 
 typedef float quad __attribute__((vector_size(GROUP * sizeof(float))));
+typedef int32_t quad_mask __attribute__((vector_size(sizeof(quad))));
 #define QUAD_AT(vector, at) ((quad){(vector)[at], (vector)[(at) + 1], (vector)[(at) + 2], (vector)[(at) + 3]})
 
 /** Returns the sum of the lanes of each argument. */
@@ -29,14 +34,25 @@ static double inverse_norm(const table_float *vector, uint32_t width)
     return squares > 0 ? 1 / sqrt(squares) : 0;
 }
 
-/** Returns the inverse norms of four rows. Their squares may have overflowed, or lost their precision near zero. */
+/** Returns the inverse norms of four rows, 0 for a row of zeros, and NaN if its squares are out of range. */
 static ALWAYS_INLINE quad invert_norms(quad squares, const table_float *const row[GROUP], uint32_t width)
 {
     for (size_t i = 0; i < GROUP; i++)
-        squares[i] = squares[i] >= FLT_MIN / FLT_EPSILON && squares[i] <= FLT_MAX
-                         ? 1 / sqrtf(squares[i])
-                         : (float)fmin(inverse_norm(row[i], width), (double)FLT_MAX);
+        squares[i] = squares[i] >= SQUARES_MIN && squares[i] <= FLT_MAX ? 1 / sqrtf(squares[i])
+                     : inverse_norm(row[i], width) == 0                 ? 0
+                                                                        : NAN;
     return squares;
+}
+
+/** Turns sums of terms into scores. A sum that may have overflowed or underflowed gives NaN. */
+static ALWAYS_INLINE quad finish_quad(quad sum, quad factor, bool is_distance)
+{
+    quad score = sum * factor;
+    for (size_t i = 0; is_distance && i < GROUP; i++)
+        score[i] = -sqrtf(sum[i]);
+    if (is_distance)
+        score = (quad)((quad_mask)score | (sum < SQUARES_MIN)); /* All bits set is a NaN. */
+    return score + score * 0;                                   /* So is infinity times zero. */
 }
 
 #define LANES 4u
@@ -82,9 +98,10 @@ static float *allocate_floats(size_t count)
     return floats ? memset(floats, 0, bytes) : NULL;
 }
 
-bool scorer_init(struct scorer *scorer, uint32_t width, const table_float *queries, uint32_t count, bool cosine)
+bool scorer_init(struct scorer *scorer, uint32_t width, const table_float *queries, uint32_t count,
+                 enum table_metric metric)
 {
-    *scorer = (struct scorer){.width = width, .query_count = count, .cosine = cosine};
+    *scorer = (struct scorer){.width = width, .query_count = count, .metric = metric, .given_queries = queries};
     uint32_t lanes = choose_kernel(scorer);
     scorer->panel = count >= PANEL_QUERIES_MIN ? 2 * lanes : 0;
     size_t group = scorer->panel ? scorer->panel : 1;
@@ -94,7 +111,7 @@ bool scorer_init(struct scorer *scorer, uint32_t width, const table_float *queri
     if (!scorer->queries || !scorer->scores)
         return false;
     for (size_t query = 0; query < count; query++, queries += width) {
-        double factor = cosine ? inverse_norm(queries, width) : 1;
+        double factor = metric == TABLE_COSINE ? inverse_norm(queries, width) : 1;
         float *to = scorer->queries + query / group * group * width + query % group;
         for (size_t at = 0; at < width; at++)
             to[at * group] = (float)((double)queries[at] * factor);
@@ -106,4 +123,15 @@ void scorer_free(struct scorer *scorer)
 {
     free(scorer->queries);
     free(scorer->scores);
+}
+
+float scorer_compute_slowly(const struct scorer *scorer, const uint8_t *row, uint32_t query)
+{
+    const table_float *a = (const table_float *)row, *b = scorer->given_queries + (size_t)query * scorer->width;
+    double sum = 0;
+    for (uint32_t i = 0; i < scorer->width; i++)
+        sum += TERM((double)a[i], (double)b[i], scorer->metric == TABLE_EUCLIDEAN);
+    if (scorer->metric == TABLE_COSINE)
+        sum *= inverse_norm(a, scorer->width) * inverse_norm(b, scorer->width);
+    return (float)(scorer->metric == TABLE_EUCLIDEAN ? -sqrt(sum) : sum);
 }

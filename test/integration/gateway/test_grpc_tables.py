@@ -24,6 +24,25 @@ class Tables(GatewayCase):
         best = client.SearchRows(table="t", query=[1, 0], limit=5)
         self.assertEqual((best.ids, best.scores), ([2, -1], [4, 1]))
         self.assertEqual(client.SearchRows(table="t", query=[1, 0], limit=1, cosine=True).ids, [-1])
+        for options, ids, scores in (
+            ({"exclude": {"ids": [2, 7, 2]}}, [-1], [1]),
+            ({"among": {"ids": [2, 7]}}, [2], [4]),
+            ({"among": {"ids": [2, -1]}, "exclude": {"ids": [2]}}, [-1], [1]),
+            ({"among": {}}, [], []),
+            ({"exclude": {"ids": range(2, 45002)}}, [-1], [1]),
+            ({"exclude": {}}, [2, -1], [4, 1]),
+            ({"euclidean": True, "query": [1, -1]}, [-1, 2], [1, 5]),
+            ({"query": [0, 0]}, [-1, 2], [0, 0]),
+        ):
+            best = client.SearchRows(**{"table": "t", "query": [1, 0], "limit": 16384, **options})
+            self.assertEqual((best.ids, best.scores), (ids, scores), options)
+        for message, options in (
+            ("use ids", {"exclude": {"text_ids": ["a"]}}),
+            ("only one", {"cosine": True, "euclidean": True}),
+            ("16384", {"limit": 16385}),
+        ):
+            request = {"table": "t", "query": [1, 0], "limit": 1, **options}
+            self.assert_refused(Status.INVALID_ARGUMENT, message, client.SearchRows, **request)
         self.assert_refused(Status.INVALID_ARGUMENT, "use ids", client.GetRows, table="t", text_ids=["a"])
         for query, limit in (([1], 1), ([1, float("nan")], 1), ([1, 0], 0), ([1, 0], -1)):
             self.assert_refused(
@@ -37,6 +56,10 @@ class Tables(GatewayCase):
             table["é"] = 5
             self.assertEqual(client.GetRows(table="t", text_ids=["é"]).weights, [5] * width)
             self.assertEqual(client.SearchRows(table="t", query=[1] * width, limit=2).text_ids, ["é"])
+        table[["a", "ab"]] = 1
+        self.assertEqual(
+            client.SearchRows(table="t", query=[1], limit=2, exclude={"text_ids": ["a"]}).text_ids, ["é", "ab"]
+        )
         self.assert_refused(Status.INVALID_ARGUMENT, "NUL", client.GetRows, table="t", text_ids=["a\0"])
         table.drop()
         self.assert_refused(Status.NOT_FOUND, "no such table", client.SearchRows, table="t", query=[1], limit=1)

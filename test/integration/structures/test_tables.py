@@ -251,6 +251,26 @@ class Safety(TableCase):
         self.assertRaises(TypeError, list, table)
         self.assertEqual((len(table), len(words)), (0, 0))
 
+    def test_masks_and_booleans_are_refused(self) -> None:
+        table, masked = self.create("masked", 1), np.ma.masked_array([1, 2], [False, True])
+        for ids, rows in (masked, 1), ([1, 2], masked[:, None]):
+            self.assertRaisesRegex(mcomp.InvalidArgument, "masked", table.put, ids, rows)
+        for ids in np.array([2, True], object), [2, True], [[2], [np.False_]]:
+            self.assertRaisesRegex(TypeError, "bool", table.put, ids, 1)
+        self.assertEqual(len(table), 0)
+        table[masked[:1]] = 5
+        self.assertEqual(table[1], 5)
+
+    def test_assignments_take_effect_or_are_refused(self) -> None:
+        table = self.create("assigned", 1, optimizer=mcomp.Adagrad(1), scale=0)
+        for optimizer in mcomp.Adam(1), mcomp.Adagrad(1, eps=1), mcomp.Adagrad(1, rowwise=True), None:
+            self.assertRaisesRegex(mcomp.FailedPrecondition, "only lr", setattr, table, "optimizer", optimizer)
+        for name in "lr", "width", "name", "dtype", "scale":
+            self.assertRaisesRegex(AttributeError, "pass lr", setattr, table, name, 1)
+        table.optimizer = mcomp.Adagrad(0.5)
+        table.step([0], [[100]])
+        self.assertEqual(table[0], -0.5)
+
     def test_a_failed_load_tells_of_earlier_batches(self) -> None:
         table = self.create("loaded", 1)
         with self.assertRaisesRegex(mcomp.InvalidArgument, "2 batches were stored") as caught:

@@ -9,7 +9,7 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from ..errors import InvalidArgument, ProtocolError
+from ..errors import FailedPrecondition, InvalidArgument, ProtocolError
 
 WIDTH_MAX = 4096
 # in the order of the protocol's enums, which start at 1
@@ -89,6 +89,15 @@ class Description(NamedTuple):
         if self.optimizer in (ADAGRAD, ROWWISE_ADAGRAD):
             return Adagrad(self.learning_rate, self.epsilon, self.optimizer == ROWWISE_ADAGRAD)
         return SGD(self.learning_rate) if self.optimizer else None
+
+    def check_optimizer(self, optimizer: Optimizer | None) -> None:
+        """Raises FailedPrecondition unless this is the table's optimizer, with any learning rate."""
+        fields = {"optimizer": NO_OPTIMIZER} if optimizer is None else _optimizer_fields(optimizer)
+        if self.find_difference(fields):
+            raise FailedPrecondition(
+                f"the table has optimizer={self.get_optimizer()}, of which only lr can change: "
+                "to use another, load its rows into a new table"
+            )
 
     def find_difference(self, expected: dict[str, Any]) -> str:
         """Describes the first of these fields that differs, or returns "". The learning rate may differ."""

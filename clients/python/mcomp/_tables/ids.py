@@ -6,7 +6,7 @@ from __future__ import annotations
 import functools
 import operator
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import numpy as np
@@ -34,8 +34,21 @@ def _crc_tables() -> Array:
     return tables
 
 
+def refuse_masked(given: Any, what: str) -> None:
+    """Raises InvalidArgument for an array with masked elements, whose hidden values NumPy's conversions would keep."""
+    if type(given) is not np.ndarray and isinstance(given, np.ndarray) and np.ma.is_masked(given):
+        raise InvalidArgument(f"{what} have masked elements: remove or fill them")
+
+
+def _refuse_booleans(items: Iterable[Any]) -> None:
+    if not {bool, np.bool_}.isdisjoint(map(type, items)):
+        raise TypeError("the ids of this table are integers, not bool")
+
+
 def _convert_integers(given: Any, dtype: np.dtype[Any]) -> Array:
     array = np.asarray(given)
+    if array.dtype.kind == "O" or isinstance(given, (list, tuple)):
+        _refuse_booleans(np.asarray(given, object).flat if array.ndim != 1 else given)
     if array.dtype == dtype:
         return array
     if array.dtype.kind == "O" or (array.dtype.kind == "f" and isinstance(given, (list, tuple))):
@@ -68,6 +81,7 @@ class Ids:
         self.texts: list[bytes] | None = None  # by key
         self.bytes_max = 8  # of one id in a request
         given = to_host(given)
+        refuse_masked(given, "the ids")
         array = np.asarray(given, object) if id_type == TEXT else _convert_integers(given, DTYPES[id_type])
         self.shape, self.flat = array.shape, array.ravel()
         self.keys = self.flat

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Gathers, searches and lists the rows of a table."""
+"""Gathers and lists the rows of a table."""
 
 from __future__ import annotations
 
@@ -15,17 +15,16 @@ from .._conn.ops import Question
 from .._data.driver import Steps
 from .._data.retries import NO_RETRIES
 from .._structures.layout import HASHES, Layout, PartLocation, toggle_id
-from ..errors import Aborted, InvalidArgument, ProtocolError
-from .ids import DTYPES, TEXT, Array, Ids, route, unpack_ids
+from ..errors import Aborted, InvalidArgument
+from .ids import DTYPES, Array, Ids, refuse_masked, route, unpack_ids
 from .parts import ROUND_REQUESTS_MAX, TableParts
 
-QUERIES_MAX, K_MAX, INTEGER_RESULTS_MAX = 256, 1000, 16384  # of one request
-METRICS = ("dot", "cosine")
-Search, SliceMessage = wire.MESSAGES["mcomp.v1.TableSearch"], wire.MESSAGES["mcomp.v1.TableSlice"]
+SliceMessage = wire.MESSAGES["mcomp.v1.TableSlice"]
 
 
 def convert_floats(given: Any, what: str, limit: float = np.inf) -> Array:
     """Returns an array of float32. Raises InvalidArgument unless all magnitudes are below the limit."""
+    refuse_masked(given, what)
     array = np.asarray(to_host(given))
     if array.dtype != "<f4":
         if array.dtype.kind not in "fiub":
@@ -86,7 +85,7 @@ def gather(table: TableParts, ids: Ids, with_state: bool = False) -> Steps[tuple
 # ---- visiting all rows ----
 
 
-class _Slice(NamedTuple):
+class Slice(NamedTuple):
     first: int
     last: int
     cursor: int = 0
@@ -95,24 +94,30 @@ class _Slice(NamedTuple):
 class Walk:
     """Visits each hash range with a cursor of its own, so that no row is seen twice while the table grows."""
 
+    operation = "table_scan"
+
     def __init__(self, table: TableParts, kind: int, body: bytes = b"") -> None:
         self.table, self.kind, self.body = table, kind, body
-        self.slices = [_Slice(0, HASHES - 1)]
+        self.slices = [Slice(0, HASHES - 1)]
         self.seed: int | None = None  # the table's id, once there is a result
 
-    def _cut_slices(self, layout: Layout) -> list[tuple[_Slice, PartLocation]]:
+    def _cut_slices(self, layout: Layout) -> list[tuple[Slice, PartLocation]]:
         cut = []
         for first, last, cursor in self.slices:
             while first <= last:
                 part = layout.part_at(first)
-                cut.append((_Slice(first, min(last, part.last), cursor), part))
+                cut.append((Slice(first, min(last, part.last), cursor), part))
                 first = part.last + 1
         return cut
 
-    def _build_question(self, one: _Slice, part: PartLocation) -> Question:
+    def _build_question(self, one: Slice, part: PartLocation, more: bytes = b"") -> Question:
         rest = SliceMessage(hash_first=one.first, hash_last=one.last, cursor=one.cursor).SerializeToString()
         node = part.address // self.table.grid.config.segment_size
-        return Question(node, self.kind, wire.field(b"\x0a", part.field + rest) + self.body, 0)
+        return Question(node, self.kind, wire.field(b"\x0a", part.field + rest) + self.body + more, 0)
+
+    def _continue_slice(self, one: Slice, cursor: int) -> Slice:
+        """Returns what is left of a slice after a result with this cursor."""
+        return one._replace(cursor=cursor)
 
     def check_seed(self, layout: Layout) -> int:
         """Returns the id of the table with this layout. Raises Aborted if earlier results were from another."""
@@ -128,16 +133,15 @@ class Walk:
             layout = table.layout or (yield from table.get_layout())
             seed, cut = self.check_seed(layout), self._cut_slices(layout)
             now, self.slices = cut[:ROUND_REQUESTS_MAX], [one for one, _ in cut]
-            results = yield from table.ask(
-                [self._build_question(*pair) for pair in now],
-                "table_search" if self.kind == wire.TABLE_SEARCH else "table_scan",
-            )
+            if not now:
+                return []
+            results = yield from table.ask([self._build_question(*pair) for pair in now], self.operation)
             del self.slices[: len(now)]
             for (one, part), result in zip(now, results):
                 if result is None:
                     table.forget(layout, part)
                 if result is None or result.cursor:
-                    self.slices.append(one if result is None else one._replace(cursor=result.cursor))
+                    self.slices.append(one if result is None else self._continue_slice(one, result.cursor))
             results = [result for result in results if result is not None]
             if results:
                 self.seed = seed
@@ -167,40 +171,3 @@ class Export:
             if found.any():
                 return ids[found], rows[found]
         return None
-
-
-def _search_group(table: TableParts, queries: Array, k: int, is_cosine: bool) -> Steps[tuple[Array, Array]]:
-    id_type, count = table.description.id_type, len(queries)
-    walk = Walk(table, wire.TABLE_SEARCH, Search(queries=queries.tobytes(), k=k, cosine=is_cosine).SerializeToString())
-    all_ids, all_scores = [], []
-    while walk.slices:
-        for result in (yield from walk.advance()):
-            ids = unpack_ids(id_type, result.ids)
-            if len(ids) % count or len(result.scores) != 4 * len(ids):
-                raise ProtocolError("a search result has the wrong length")
-            all_ids.append(ids.reshape(count, len(ids) // count))
-            all_scores.append(np.frombuffer(result.scores, "<f4").reshape(all_ids[-1].shape))
-        scores = np.concatenate(all_scores, 1)
-        best = np.arange(count)[:, None], np.argsort(-scores, 1)[:, :k]
-        all_ids, all_scores = [np.concatenate(all_ids, 1)[best]], [scores[best]]
-    return all_ids[0], all_scores[0]
-
-
-def search(table: TableParts, given: Any, k: int, metric: str) -> Steps[tuple[Array, Array]]:
-    """Returns the ids and scores of the best rows for each query."""
-    width, id_type, queries = table.description.width, table.description.id_type, convert_floats(given, "the queries")
-    if queries.shape[-1:] != (width,):
-        raise InvalidArgument(f"the queries have the shape {queries.shape}, but each must have {width} numbers")
-    if not 1 <= operator.index(k) <= K_MAX:
-        raise InvalidArgument(f"k is {k}: use 1 to {K_MAX}")
-    if metric not in METRICS:
-        raise InvalidArgument(f"the metric is {metric!r}: use 'dot' or 'cosine'")
-    rows, found = queries.reshape(-1, width), []
-    fitting = min(table.get_request_bytes(node) for node in range(table.grid.config.nodes)) // (4 * width)
-    count = max(1, min(QUERIES_MAX, (K_MAX if id_type == TEXT else INTEGER_RESULTS_MAX) // k, fitting))
-    for first in range(0, len(rows), count):
-        found.append((yield from _search_group(table, rows[first : first + count], int(k), metric == "cosine")))
-    found = found or [(np.empty((0, k), DTYPES[id_type]), np.empty((0, k), "<f4"))]
-    columns = min(ids.shape[1] for ids, _ in found)  # they differ if rows came or went meanwhile
-    ids, scores = (np.concatenate([pair[index][:, :columns] for pair in found]) for index in (0, 1))
-    return ids.reshape(*queries.shape[:-1], columns), scores.reshape(*queries.shape[:-1], columns)

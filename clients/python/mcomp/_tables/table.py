@@ -14,7 +14,7 @@ from .._base.handle import Handle
 from .._base.units import Duration
 from .._data.driver import Steps
 from ..errors import Error
-from . import reading
+from . import reading, searching
 from .changing import ADD, ASSIGN, LOAD, REMOVE, Change, step_change
 from .description import ID_TYPES, WEIGHT_TYPES, Optimizer
 from .ids import Array, Ids
@@ -56,6 +56,7 @@ def _loading_batch(number: int) -> Iterator[None]:
 
 
 class _TableBase(Handle):
+    _is_open = False
     _PICKLE_ERROR = (
         "a pickle or copy of an mcomp table would have no rows: keep them with table.export() or a snapshot, "
         "or pass table.shared() to the workers of joblib, Ray or dask"
@@ -74,8 +75,20 @@ class _TableBase(Handle):
         self.id_type = ID_TYPES[description.id_type - 1]
         #: How the weights are stored: "float32", "float16" or "bfloat16".
         self.dtype = WEIGHT_TYPES[description.weight_type - 1]
-        #: The optimizer, or None. Its ``lr`` is this handle's default.
+        #: The optimizer, or None. Its ``lr`` is this handle's default. One with another ``lr`` may be assigned.
         self.optimizer = optimizer or description.get_optimizer()
+        self._is_open = True
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        """Refuses assignments that would have no effect on the table."""
+        if name == "optimizer":
+            self._parts.description.check_optimizer(value)
+        elif self._is_open and not name.startswith("_") and not hasattr(type(self), name):
+            raise AttributeError(
+                f"cannot set {name!r}: a table's options are fixed at creation. To change the learning rate, pass lr to "
+                "step(), or assign an optimizer with another lr to table.optimizer"
+            )
+        super().__setattr__(name, value)
 
     def __repr__(self) -> str:
         return f"<mcomp table {self.name!r}: width {self.width}, {self.id_type} ids, optimizer {self.optimizer}>"
@@ -142,14 +155,24 @@ class Table(_TableBase):
         return self._run(Change(self._parts, REMOVE, ids).run(), timeout)
 
     def top_k(
-        self, queries: Any, k: int, *, metric: str = "dot", timeout: Duration | None = None
+        self,
+        queries: Any,
+        k: int,
+        *,
+        metric: str = "dot",
+        exclude: Any = None,
+        among: Any = None,
+        timeout: Duration | None = None,
     ) -> tuple[Array, Array]:
-        """Return the ids and scores of the ``k`` best stored rows for each query, the best first. The search is exact.
+        """Return the ids and scores of the ``k`` best stored rows for each query, the best first. The search is exact,
+        and equal scores are in the order of their ids.
 
-        ``k``: up to 1000. The results are shorter if the table has fewer rows.
-        ``metric``: "dot" or "cosine".
+        ``k``: up to 16384, or 1000 with text ids. The results are shorter if fewer rows qualify.
+        ``metric``: "dot", "cosine" or "euclidean". Euclidean scores are distances, so the least is the best.
+        ``exclude``: a list, array or set of ids to skip, for all queries.
+        ``among``: likewise, the only ids to consider.
         """
-        return self._run(reading.search(self._parts, queries, k, metric), timeout)
+        return self._run(searching.search(self._parts, queries, k, metric, exclude, among), timeout)
 
     def export(
         self, batch_size: int = BATCH_ROWS, *, state: bool = False, timeout: Duration | None = None
@@ -264,10 +287,17 @@ class AsyncTable(_TableBase):
         return await self._run(Change(self._parts, REMOVE, ids).run(), timeout)
 
     async def top_k(
-        self, queries: Any, k: int, *, metric: str = "dot", timeout: Duration | None = None
+        self,
+        queries: Any,
+        k: int,
+        *,
+        metric: str = "dot",
+        exclude: Any = None,
+        among: Any = None,
+        timeout: Duration | None = None,
     ) -> tuple[Array, Array]:
         """Like :meth:`mcomp.Table.top_k`."""
-        return await self._run(reading.search(self._parts, queries, k, metric), timeout)
+        return await self._run(searching.search(self._parts, queries, k, metric, exclude, among), timeout)
 
     async def export(
         self, batch_size: int = BATCH_ROWS, *, state: bool = False, timeout: Duration | None = None

@@ -2,7 +2,7 @@
 /** The methods GetRows and SearchRows, which run libmcomp's blocking calls on worker threads. */
 #include <stdlib.h>
 
-#include "client/table/table.h"
+#include "client/table/table_search.h"
 #include "api.pb-c.h"
 #include "server/gateway/methods/methods.h"
 #include "server/gateway/resources.h"
@@ -21,42 +21,101 @@ struct table_call {
     struct table_id *ids;
     float *weights;
     uint8_t *found;
+    struct table_search arguments;
     struct mcomp_match *matches;
 };
+
+/* In these functions, `list` may be NULL. */
+
+static size_t count_ids(const Mcomp__Api__V1__RowIds *list)
+{
+    return list ? list->n_ids + list->n_text_ids : 0;
+}
+
+static bool has_suitable_ids(const struct table_format *format, const Mcomp__Api__V1__RowIds *list)
+{
+    return !list || !(format->id_type == TABLE_TEXT ? list->n_ids : list->n_text_ids);
+}
+
+/** Returns the ids of a request, in memory of the call. Returns NULL if it has failed the call. */
+static struct table_id *convert_ids(struct rpc *rpc, const struct table_format *format,
+                                    const Mcomp__Api__V1__RowIds *list)
+{
+    bool is_text = format->id_type == TABLE_TEXT;
+    size_t count = count_ids(list);
+    if (!has_suitable_ids(format, list)) {
+        rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "the ids of this table are %s: use %s", is_text ? "text" : "integers",
+                 is_text ? "text_ids" : "ids");
+        return NULL;
+    }
+    struct table_id *ids = rpc_alloc_buffer(rpc, (count + 1) * sizeof *ids);
+    if (!ids) {
+        rpc_fail_no_memory(rpc);
+        return NULL;
+    }
+    for (size_t i = 0; i < count; i++) {
+        ids[i] = is_text ? (struct table_id){list->text_ids[i].data, (uint32_t)list->text_ids[i].len}
+                         : (struct table_id){(const uint8_t *)&list->ids[i], TABLE_INTEGER_BYTES};
+        if (!table_id_is_valid(format, ids[i])) {
+            rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "text_ids[%zu] is not 1 to %u bytes without NUL", i,
+                     TABLE_TEXT_BYTES_MAX);
+            return NULL;
+        }
+    }
+    return ids;
+}
+
+static Mcomp__Api__V1__RowIds get_requested_ids(const Mcomp__Api__V1__GetRowsRequest *request)
+{
+    return (Mcomp__Api__V1__RowIds){
+        .n_ids = request->n_ids, .ids = request->ids, .n_text_ids = request->n_text_ids, .text_ids = request->text_ids};
+}
 
 /** Allocates what the worker needs for GetRows. Returns false if it has failed the call. */
 static bool prepare_get(struct table_call *call, const struct table_format *format)
 {
-    const Mcomp__Api__V1__GetRowsRequest *request = call->get;
-    bool is_text = format->id_type == TABLE_TEXT;
-    size_t row_bytes = format->width * sizeof(float), count = call->count = request->n_ids + request->n_text_ids;
-    if (is_text ? request->n_ids : request->n_text_ids) {
-        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "the ids of this table are %s: use %s",
-                 is_text ? "text" : "integers", is_text ? "text_ids" : "ids");
+    const Mcomp__Api__V1__RowIds list = get_requested_ids(call->get);
+    size_t row_bytes = format->width * sizeof(float), count = call->count = count_ids(&list);
+    if (!(call->ids = convert_ids(call->rpc, format, &list)))
         return false;
-    }
     if (count > WEIGHTS_BYTES_MAX / row_bytes) {
         rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "a call reads up to %zu rows of this table: send fewer ids",
                  WEIGHTS_BYTES_MAX / row_bytes);
         return false;
     }
-    call->ids = rpc_alloc_buffer(call->rpc, (count + 1) * sizeof *call->ids);
     call->weights = rpc_alloc_buffer(call->rpc, count * row_bytes + 1);
     call->found = rpc_alloc_buffer(call->rpc, count + 1);
-    if (!call->ids || !call->weights || !call->found) {
+    if (!call->weights || !call->found) {
         rpc_fail_no_memory(call->rpc);
         return false;
     }
-    for (size_t i = 0; i < count; i++) {
-        call->ids[i] = is_text ? (struct table_id){request->text_ids[i].data, (uint32_t)request->text_ids[i].len}
-                               : (struct table_id){(const uint8_t *)&request->ids[i], TABLE_INTEGER_BYTES};
-        if (!table_id_is_valid(format, call->ids[i])) {
-            rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "text_ids[%zu] is not 1 to %u bytes without NUL", i,
-                     TABLE_TEXT_BYTES_MAX);
-            return false;
-        }
-    }
     return true;
+}
+
+/** Sets call->arguments for SearchRows. Returns false if it has failed the call. */
+static bool prepare_search(struct table_call *call, const struct table_format *format)
+{
+    const Mcomp__Api__V1__SearchRowsRequest *request = call->search;
+    if (request->n_query != format->width) {
+        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "the query has %zu numbers, but the table's rows have %u",
+                 request->n_query, format->width);
+        return false;
+    }
+    if (request->cosine && request->euclidean) {
+        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "set only one of cosine and euclidean");
+        return false;
+    }
+    call->arguments = (struct table_search){.queries = request->query,
+                                            .query_count = 1,
+                                            .k = (uint32_t)request->limit,
+                                            .metric = request->euclidean ? MCOMP_METRIC_EUCLIDEAN
+                                                      : request->cosine  ? MCOMP_METRIC_COSINE
+                                                                         : MCOMP_METRIC_DOT,
+                                            .exclude_count = count_ids(request->exclude),
+                                            .among_count = count_ids(request->among),
+                                            .has_among = request->among != NULL};
+    return (call->arguments.exclude = convert_ids(call->rpc, format, request->exclude)) &&
+           (call->arguments.among = convert_ids(call->rpc, format, request->among));
 }
 
 static void run_call(void *arg)
@@ -67,9 +126,8 @@ static void run_call(void *arg)
         call->status =
             table_gather(table, call->ids, call->count, call->weights, call->found, call->timeout_ms, &call->error);
     else
-        call->status = mcomp_table_top_k(table, call->search->query, 1, (uint32_t)call->search->limit,
-                                         call->search->cosine ? MCOMP_METRIC_COSINE : MCOMP_METRIC_DOT, &call->matches,
-                                         &call->count, call->timeout_ms, &call->error);
+        call->status =
+            table_search_run(table, &call->arguments, &call->matches, &call->count, call->timeout_ms, &call->error);
 }
 
 static void respond_with_rows(const struct table_call *call)
@@ -130,8 +188,10 @@ static void finish_call(void *arg)
 static bool is_suitable(const struct table_call *call, const struct table_format *format)
 {
     if (call->search)
-        return call->search->n_query == format->width;
-    return !(format->id_type == TABLE_TEXT ? call->get->n_ids : call->get->n_text_ids);
+        return call->search->n_query == format->width && (uint32_t)call->search->limit <= table_results_max(format) &&
+               has_suitable_ids(format, call->search->exclude) && has_suitable_ids(format, call->search->among);
+    const Mcomp__Api__V1__RowIds list = get_requested_ids(call->get);
+    return has_suitable_ids(format, &list);
 }
 
 static void start_call(void *arg, struct resource *resource)
@@ -149,10 +209,7 @@ static void start_call(void *arg, struct resource *resource)
         const struct wire_part part = dict_first_part(&table->dict);
         location_mark_stale(&table->dict.location, &part, false);
         resource_refresh(call->rpc, resource, false, start_call, call);
-    } else if (call->search && !is_suitable(call, &table->format)) {
-        rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "the query has %zu numbers, but the table's rows have %u",
-                 call->search->n_query, table->format.width);
-    } else if (call->search || prepare_get(call, &table->format)) {
+    } else if (call->search ? prepare_search(call, &table->format) : prepare_get(call, &table->format)) {
         rpc_run_blocking(call->rpc, run_call, finish_call, call);
     }
 }

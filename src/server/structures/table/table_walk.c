@@ -169,6 +169,7 @@ static enum segment_outcome visit_block(struct table_walk *walk, struct slot_run
     walk->err->code = MCOMP_OK;
     enum segment_outcome outcome =
         segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, true);
+    walk->visited_runs += pass.confirmed;
     if (outcome == SEGMENT_DONE && walk->visitor.follow_up)
         outcome = walk->visitor.follow_up(walk);
     for (uint32_t i = pass.confirmed; i < count && outcome == SEGMENT_DONE; i++)
@@ -180,10 +181,11 @@ static enum segment_outcome visit_block(struct table_walk *walk, struct slot_run
 static enum segment_outcome visit_runs(struct table_walk *walk, struct run_list list)
 {
     enum segment_outcome outcome = SEGMENT_DONE;
-    while (list.count > 0 && outcome == SEGMENT_DONE) {
+    while (list.count > 0 && outcome == SEGMENT_DONE && !walk->is_abandoned) {
         struct run_list moved = {0};
         qsort(list.run, list.count, sizeof *list.run, compare_blocks);
-        for (size_t first = 0, end = 0; first < list.count && outcome == SEGMENT_DONE; first = end) {
+        for (size_t first = 0, end = 0; first < list.count && outcome == SEGMENT_DONE && !walk->is_abandoned;
+             first = end) {
             while (end < list.count && list.run[end].block == list.run[first].block)
                 end++;
             outcome = visit_block(walk, &list.run[first], (uint32_t)(end - first), &moved);
@@ -212,5 +214,8 @@ enum segment_outcome table_walk_run(struct table_walk *walk, uint32_t blocks, st
     *cursor = slot < dict->slots ? dict_position_of_slot(dict, slot) : 0;
     walk->is_partial = walk->position > 0 || *cursor > 0;
     walk->visitor = visitor;
+    walk->is_abandoned = false;
+    walk->listed_runs = list.count;
+    walk->visited_runs = 0;
     return visit_runs(walk, list);
 }

@@ -33,6 +33,8 @@ struct table_walk {
     bool checks_range; /* The part may hold ids outside `range`. */
     uint64_t position; /* The scan position at which the slice starts. */
     bool is_partial;   /* The blocks may hold many rows outside the slice. */
+    bool is_abandoned; /* A visitor sets this to stop the walk after the current block. The cursor is then useless. */
+    size_t listed_runs, visited_runs; /* The walk's progress. */
     /* The current block: */
     const struct slot_run *runs;
     uint32_t run_count, count;
