@@ -26,7 +26,7 @@ from .._txn.transact import Run
 from ..errors import Error, FailedPrecondition, InvalidArgument, NotFound
 from .description import check_number
 from .ids import Array, Group, Ids, route
-from .parts import TableParts
+from .parts import TableParts, get_table_id
 from .reading import convert_floats
 
 if TYPE_CHECKING:
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
 OPTIMIZE, ADD, ASSIGN, LOAD, REMOVE = range(1, 6)  # TableChange.Operation
 NOT_DONE, DONE, UNKNOWN = range(3)
-ENTRIES_MAX, SEGMENT_BYTES, STORED_BYTES_MAX = 960, 4000, 2 << 20  # what a node takes of one request
 IDS_MAX = 8192  # of one request, with repetitions
 WINDOW = 3  # requests in flight for each group of ids
 CHUNK_IDS = 1 << 15
@@ -149,7 +148,7 @@ class _Round(Op):
                 self.running[op], op.callback = (queue, step), self._on_done
 
     def _record(self, queue: _Queue, step: _Step, error: Error | None) -> None:
-        if error is None or not error.unknown:
+        if step.done < step.end - step.first if error is None else not error.unknown:
             queue.change.outcomes[queue.group.positions[step.first : step.end]] = NOT_DONE
         if error is None:
             queue.complete(step)
@@ -181,9 +180,6 @@ class Change:
         self.row_bytes = 0 if self.values is None else 4 * self.values.shape[1]
         self.outcomes = np.zeros(len(self.ids), "u1")
         self.found: int = 0  # rows that existed
-        stored = table.description.row_floats * (4 if table.description.weight_type == 1 else 2)
-        self.segments = -(-stored // SEGMENT_BYTES)
-        self.rows_max: int = min(STORED_BYTES_MAX, table.grid.config.max_message) // (stored + 64)
 
     def _convert_values(self, given: Any) -> Array:
         description, what = self.table.description, "the gradients" if self.operation == OPTIMIZE else "the values"
@@ -197,12 +193,13 @@ class Change:
         return np.ascontiguousarray(values).reshape(-1, shape[-1])
 
     def estimate_rows(self) -> int:
-        """Returns how many rows a node will probably take of one request. A new one counts threefold."""
+        """Returns how many rows a node will probably take of one request."""
         share = 1.0 if self.operation == REMOVE else self.table.new_share
-        return max(1, min(self.rows_max, int(ENTRIES_MAX / (1 + 2 * share)) // self.segments))
+        return max(1, round(1 / (share / self.table.step_new_rows + (1 - share) / self.table.step_rows)))
 
     def run(self) -> Steps[int]:
         """Returns the number of rows that existed. An error tells what became of each id."""
+        self.table.activity.record_change(self.operation == OPTIMIZE)
         try:
             if len(self.ids) > CHUNK_IDS:
                 # Ids are sent in the order of their hashes, but all parts should grow evenly.
@@ -220,6 +217,8 @@ class Change:
         table, retries = self.table, NO_RETRIES
         while True:
             layout = table.layout or (yield from table.get_layout())
+            if self.operation == OPTIMIZE:
+                table.activity.stepped_table_id = get_table_id(layout)
             groups = list(route(layout, table.grid.config.segment_size, self.ids, left, True))
             queues = [_Queue(self, group) for group in groups]
             if any(queue.has_long_run() for queue in queues):

@@ -15,10 +15,11 @@ from .._data import region_requests
 from .._data.calls import Call, explain_old_server, result
 from .._data.driver import Steps
 from .._structures.batches import _RoundOp
-from .._structures.layout import Layout, PartLocation
+from .._structures.layout import Layout, PartLocation, toggle_id
 from .._structures.long_puts import get_max_message
 from .._structures.parts import Structure
 from ..errors import Error, FailedPrecondition, InvalidArgument, NotFound
+from .activity import Activity, get_activity
 from .description import Description, add_defaults
 
 REQUEST_BYTES = 1 << 20  # of the rows in one request or response
@@ -26,8 +27,17 @@ ROUND_REQUESTS_MAX = 32
 SPREAD_NAME_MAX = 55  # the longest name that leaves room for the prefix of any part
 
 
+def get_table_id(layout: Layout) -> int:
+    """Returns the number that distinguishes a table from earlier and later ones with its name."""
+    return toggle_id(layout.parts[0].id, layout.parts[0].info)
+
+
 class TableParts(Structure):
     """The regions of a table, which are those of a dictionary. Only the first open may create them."""
+
+    # How many existing rows, and how many new ones, a node takes in one request. Nodes of version 0.9 do not report it.
+    # Any guess is safe, since the rows that a node has not taken are sent again.
+    step_rows, step_new_rows = 512, 256
 
     def __init__(self, grid: Any, name: str, fields: dict[str, Any], size: Size | None, nodes: int | None) -> None:
         super().__init__(grid, "dict/", name, size, {})
@@ -44,6 +54,18 @@ class TableParts(Structure):
     @property
     def spec(self) -> tuple[Any, ...]:
         return self.region, self.options["table"]
+
+    @property
+    def activity(self) -> Activity:
+        """What this process has done to the table, through any handle."""
+        return get_activity(self.grid.config, self.region)
+
+    def read_table_id(self) -> Steps[int]:
+        """Returns the id of the table that has the name now."""
+        self.unshare_layout()
+        self.layout = None
+        self.suspects.add(0)  # so that a node confirms it
+        return get_table_id((yield from self.get_layout()))
 
     def open(self) -> Steps[None]:
         """Opens or creates the table."""
@@ -71,6 +93,8 @@ class TableParts(Structure):
         if difference:
             raise FailedPrecondition(f"the table {self.name} has {difference}")
         self.description, self.expected = description, description._asdict()
+        if found.step_rows and found.step_new_rows:
+            self.step_rows, self.step_new_rows = found.step_rows, found.step_new_rows
 
     def check_state(self, found: Any) -> Any:
         return found.dict
