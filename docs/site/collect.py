@@ -16,7 +16,8 @@ import references
 NAVIGATION = {
     "Start": "docs/start/concepts docs/start/guide docs/start/*",
     "Write programs": "docs/use/local-grid docs/use/dictionaries docs/use/jobs docs/use/logs docs/use/locks "
-    "docs/use/regions docs/use/arrays docs/use/tables docs/use/transactions docs/use/* clients/*/README",
+    "docs/use/regions docs/use/arrays docs/use/tables docs/use/pytorch docs/use/transactions docs/use/* "
+    "clients/*/README",
     "Run a grid": "docs/run/install docs/run/containers docs/run/kubernetes docker/README docs/run/durability "
     "docs/run/two-copies docs/run/snapshots docs/run/backup docs/run/recovery docs/run/*",
     "Reference": "docs/reference/configuration docs/man/index api/*/index docs/reference/* CHANGELOG",

@@ -92,7 +92,8 @@ mcomp_client_test(go-race go ${go_test} -race -vet=off "-gcflags=all=-l -dwarf=f
 set_property(TEST clients-go-race APPEND PROPERTY LABELS long)
 mcomp_client_test(go-otel go ${go_test} -vet=off ./otelmcomp)
 
-mcomp_client_test(pytorch-short python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py -k tables_match -k scaled_gradients)
+mcomp_client_test(pytorch-short python ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/pytorch.py)
+set_property(TEST clients-pytorch-short APPEND PROPERTY ENVIRONMENT MCOMP_TEST_SCALE=0.5)
 
 # These build or analyze a whole client again. The one for Go also vets all packages.
 mcomp_client_test(go-install-long go ${go_test} -run "^Test(FromGit|OldPath|OwnMessages)$" ./...)

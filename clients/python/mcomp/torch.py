@@ -1,241 +1,311 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A PyTorch module for the rows of a :class:`mcomp.Table`::
+"""PyTorch modules whose weights are the rows of a :class:`mcomp.Table`::
 
-users = mcomp.torch.Embedding(grid.table("users", width=64, optimizer=mcomp.Adagrad(lr=0.1)))
-loss = model(users(ids))
-loss.backward()
-users.step()
+    model.users = mcomp.torch.Embedding(grid.table("users", width=64, optimizer=mcomp.Adagrad(lr=0.1)))
+    optimizer = mcomp.torch.with_tables(torch.optim.Adam(model.parameters()))
+
+    model(batch).backward()
+    optimizer.step()  # the dense weights and the table
+
+After ``backward()``, a module's parameter holds the batch's distinct rows and their gradient. So clipping, hooks and
+``GradScaler`` treat them like any other weights.
 """
 
 from __future__ import annotations
 
-import gc
-import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-import numpy as np
 import torch
-from torch.optim.optimizer import register_optimizer_step_pre_hook
+from torch import Tensor
+from torch.nn import functional
+
+from ._base.handle import refuse_pickle
+from ._torch import checkpoint
+from ._torch.lookup import Lookup, Prefetch, read_rows
+from ._torch.rows import RowsModule
+from ._torch.stepping import step_manually, with_tables
 
 if TYPE_CHECKING:
     from ._tables.table import Table
 
-__all__ = ["Embedding"]
+__all__ = ["Bags", "Embedding", "EmbeddingBag", "EmbeddingCollection", "Prefetched", "with_tables"]
 
-# PyTorch clips, unscales and discards only the gradients of parameters, whose shapes are fixed. So a parameter of four
-# elements, the proxy, stands in for the rows, and whatever happens to its gradient is later done to theirs:
-#
-#   0  the norm of the rows' gradient, so that clip_grad_norm_() counts it, and GradScaler sees an overflow
-#   1  a fixed share of that norm. If it is not that share any more, clip_grad_value_() has left its limit in element 0
-#   2  a constant, which shows the factor that was applied. DistributedDataParallel's average leaves it unchanged
-#   3  zero, which shows whether anything was added
-#
-# The last three are too small to change the norm.
-_SHARE, _UNIT = 2.0**-12, 2.0**-40
+_MODES = ("sum", "mean", "max")
 
 
-class _Gradient(NamedTuple):
-    """The gradients of some rows."""
+class Bags(NamedTuple):
+    """A feature whose rows are pooled. The fields are the arguments of ``torch.nn.EmbeddingBag.forward()``."""
 
-    ids: Any
-    values: torch.Tensor
-    is_merged: bool = False  # the ids are distinct, and the values are our own
-
-
-def _merge(gradients: list[_Gradient | None]) -> _Gradient | None:
-    """Sums the gradients of each id."""
-    parts = [part for part in gradients if part]
-    if not parts or (len(parts) == 1 and parts[0].is_merged):
-        return parts[0] if parts else None
-    ids, positions = np.unique(np.concatenate([part.ids for part in parts]), return_inverse=True)
-    values = torch.cat([part.values for part in parts])
-    sums = values.new_zeros(len(ids), values.shape[1]).index_add_(0, torch.from_numpy(positions), values)
-    return _Gradient(ids, sums, True)
+    input: Any
+    offsets: Any = None
+    per_sample_weights: Tensor | None = None
 
 
-def _has_enabled_scaler() -> bool:
-    """Searches the heap for an enabled GradScaler, since nothing else shows that a gradient is scaled."""
-    kinds = [torch.amp.GradScaler]
-    for kind in kinds:
-        kinds += kind.__subclasses__()
-    return any(type(one) in kinds and one.is_enabled() for one in gc.get_referrers(*kinds))
+class Prefetched:
+    """A batch whose rows are being read. Returned by :meth:`EmbeddingCollection.prefetch`."""
+
+    def __init__(self, owner: EmbeddingCollection, batch: Mapping[str, Any], reads: Prefetch) -> None:
+        self._owner, self._batch = owner, batch
+        self._reads: Prefetch | None = reads  # None once they have been used
 
 
-def _refuse_scaler() -> None:
-    if _has_enabled_scaler():
-        gc.collect()  # slow, so only if the scaler may be garbage
-        if _has_enabled_scaler():
-            raise RuntimeError(
-                "the program has a GradScaler, which has not unscaled the table's gradients: give the Embedding's "
-                "parameters to your optimizer, and call step() after the optimizer's"
-            )
+class _TableModule(torch.nn.Module):  # type: ignore[misc]
+    """Looks up features in tables, and saves and loads the tables."""
 
-
-class _Lookup(torch.autograd.Function):  # type: ignore[misc]
-    """Makes rows depend on the proxy, and appends their gradient to a list."""
-
-    @staticmethod
-    def forward(ctx: Any, proxy: torch.Tensor, rows: Any, ids: Any, arrived: list[_Gradient]) -> torch.Tensor:
-        """Returns the rows."""
-        ctx.ids, ctx.arrived, ctx.device = ids, arrived, proxy.device
-        return torch.from_numpy(rows)
-
-    @staticmethod
-    def backward(ctx: Any, gradient: torch.Tensor) -> tuple[torch.Tensor, None, None, None]:
-        """The proxy's hooks set its gradient, once all lookups have theirs."""
-        ctx.arrived.append(_Gradient(ctx.ids, gradient.detach().reshape(-1, gradient.shape[-1])))
-        return torch.zeros(4, dtype=torch.float32, device=ctx.device), None, None, None
-
-
-class Embedding(torch.nn.Module):  # type: ignore[misc]
-    """Like ``torch.nn.Embedding``, but the weights and the optimizer are those of a table. Call :meth:`step` after
-    ``backward()``, and after your optimizer's step. Its one small parameter, ``proxy``, lets ``zero_grad()``, ``requires_grad_()``, gradient clipping and
-    ``GradScaler`` reach the rows, so give that to your optimizer with the others.
-
-    ``state_dict()``, copies and pickles would lack the rows, so they raise ``TypeError``. If you save the rows in another
-    way, such as a snapshot, allow them with ``external_rows=True``. Copies then use the same table."""
-
-    def __init__(self, table: Table, *, external_rows: bool = False) -> None:
+    def __init__(
+        self,
+        tables: Mapping[str, Table],
+        *,
+        padding_idx: int | str | None = None,
+        max_norm: float | None = None,
+        norm_type: float = 2.0,
+        scale_grad_by_freq: bool = False,
+        mode: str = "mean",
+        sparse: bool = False,
+        include_last_offset: bool = False,
+        device: Any = None,
+        dtype: torch.dtype | None = None,
+        external_rows: bool = False,
+    ) -> None:
         super().__init__()
-        self.table, self.external_rows = table, external_rows
-        self.proxy = torch.nn.Parameter(torch.zeros(4, dtype=torch.float32), requires_grad=bool(table.optimizer))
-        self._dtype = torch.get_default_dtype()
-        self._processes = 1  # whose gradients DistributedDataParallel averages
-        self._arrived: list[_Gradient] = []  # in the current backward()
-        self._passed: list[_Gradient] = []  # in the one that has just ended
-        self._pending: _Gradient | None = None  # what the proxy's gradient stands for
-        self._settled: _Gradient | None = None  # what it stood for when the optimizer stepped
-        self._hooked_id = 0  # of the proxy that has the hooks, which copies and conversions may lack
-        self._may_be_scaled = True  # until a search has found no GradScaler
+        if mode not in _MODES:
+            raise ValueError(f"the mode is {mode!r}: use 'sum', 'mean' or 'max'")
+        self.padding_idx, self.max_norm, self.norm_type = padding_idx, max_norm, norm_type
+        self.scale_grad_by_freq, self.mode, self.include_last_offset = scale_grad_by_freq, mode, include_last_offset
+        self.sparse, self.external_rows = sparse, external_rows
+        self._dtype = dtype or torch.get_default_dtype()
+        self.tables = torch.nn.ModuleList()
+        self._numbers: dict[str, int] = {}  # of each feature's table in `tables`
+        numbers: dict[Any, int] = {}
+        for feature, table in tables.items():
+            number = self._numbers[feature] = numbers.setdefault((table._parts.activity, table.optimizer), len(numbers))
+            if number == len(self.tables):
+                self.tables.append(RowsModule(table, device))
+
+    # ---- lookups ----
+
+    def _group_features(self, batch: Mapping[str, Any]) -> dict[int, list[str]]:
+        """Returns the batch's features by the number of their table."""
+        groups: dict[int, list[str]] = {}
+        for feature in batch:
+            if feature not in self._numbers:
+                raise KeyError(f"the collection has no feature {feature!r}, only {', '.join(map(repr, self._numbers))}")
+            groups.setdefault(self._numbers[feature], []).append(feature)
+        return groups
+
+    def _create_lookups(self, batch: Mapping[str, Any]) -> list[Lookup]:
+        ids = {feature: value.input if isinstance(value, Bags) else value for feature, value in batch.items()}
+        groups = self._group_features(batch)
+        return [Lookup(self.tables[number], [ids[one] for one in features]) for number, features in groups.items()]
 
     @torch.compiler.disable  # type: ignore[untyped-decorator]
-    def forward(self, ids: Any) -> torch.Tensor:
-        """Return the rows of a tensor, array or list of ids. Those of a tensor are on its device."""
-        keys, device = (ids.cpu().numpy(), ids.device) if isinstance(ids, torch.Tensor) else (ids, self.proxy.device)
-        if parallel := torch.nn.parallel.DistributedDataParallel._get_active_ddp_module():
-            self._processes = parallel.process_group.size()
-        rows = self.table.get(keys)
-        if not (torch.is_grad_enabled() and self.proxy.requires_grad and self.table.optimizer):
-            return torch.from_numpy(rows).to(device, self._dtype)
-        if self._hooked_id != id(self.proxy):
-            self._hooked_id = id(self.proxy)
-            self.proxy.register_hook(self._end_pass)
-            self.proxy.register_post_accumulate_grad_hook(self._accumulate)
-            _trained.add(self)
-        # a copy, since the caller may reuse its array before backward()
-        kept = np.array(keys, object if self.table.id_type == "str" else self.table.id_type).ravel()
-        return _Lookup.apply(self.proxy, rows, kept, self._arrived).to(device, self._dtype)
+    def _look_up(self, batch: Mapping[str, Any], reads: Prefetch | None = None) -> dict[str, Tensor]:
+        lookups = reads.finish() if reads else self._create_lookups(batch)
+        read_rows(lookups)
+        results = {}
+        for lookup, features in zip(lookups, self._group_features(batch).values()):
+            padding = lookup.find(self.padding_idx)
+            if padding is not None and not lookup.found[padding]:
+                assert lookup.values is not None
+                lookup.values[padding] = 0
+            if self.max_norm is not None:
+                lookup.limit_norms(self.max_norm, self.norm_type)
+            rows = lookup.to_tensor(padding, self.training)
+            for feature, indices in zip(features, lookup.indices):
+                results[feature] = self._select(rows, indices, batch[feature], padding).to(self._dtype)
+        return {feature: results[feature] for feature in batch}
 
-    def _take_pending(self) -> _Gradient | None:
-        """Returns the pending gradient with the changes that the proxy's has had, and clears both."""
-        pending, self._pending = self._pending, None
-        if self.proxy.grad is None:
-            return None
-        norm, share, unit, zero = self.proxy.grad.tolist()
-        self.proxy.grad.zero_()
-        if pending is None or not (norm or unit):
-            return None
-        if abs(zero) > 0:
-            raise RuntimeError("a table's gradients can be scaled and clipped, but not added to: leave out its proxy")
-        if unit != _UNIT:
-            pending.values.mul_(unit / _UNIT)
-        if norm * _SHARE < 0.999 * share:
-            pending.values.clamp_(-norm, norm)
-        return pending
+    def _select(self, rows: Tensor, indices: Tensor, given: Any, padding: int | None) -> Tensor:
+        """Returns the result for one feature, whose ids are at these indices in the distinct rows."""
+        if not isinstance(given, Bags):
+            return functional.embedding(indices, rows, padding, scale_grad_by_freq=self.scale_grad_by_freq)
+        _, offsets, weights = given
+        return functional.embedding_bag(
+            indices,
+            rows,
+            None if offsets is None else torch.as_tensor(offsets, dtype=torch.int64, device=rows.device),
+            scale_grad_by_freq=self.scale_grad_by_freq,
+            mode=self.mode,
+            per_sample_weights=None if weights is None else weights.to(rows),
+            include_last_offset=self.include_last_offset,
+            padding_idx=padding,
+        )
 
-    @torch.utils.hooks.unserializable_hook  # type: ignore[untyped-decorator]
-    def _end_pass(self, gradient: torch.Tensor) -> torch.Tensor:
-        """Runs after all lookups of a backward() or autograd.grad(). Only the former goes on to _accumulate()."""
-        self._passed = self._arrived.copy()
-        self._arrived.clear()
-        return torch.zeros_like(gradient)  # without what a weight penalty has added
-
-    def _accumulate(self, proxy: torch.Tensor) -> None:
-        """Adds the gradients of one backward() to the pending one, and sets the proxy's gradient for the sum."""
-        self._pending, self._passed = _merge([self._take_pending(), *self._passed]), []
-        if self._pending and proxy.grad is not None:  # it may have been frozen since forward()
-            norm = torch.linalg.vector_norm(self._pending.values, dtype=torch.float64).item()
-            proxy.grad.copy_(torch.tensor([norm, norm * _SHARE, _UNIT, 0]))
-
-    def _get_unit(self) -> float:
-        return 0.0 if self.proxy.grad is None else float(self.proxy.grad[2])
-
-    def _settle(self, optimizer: torch.optim.Optimizer) -> None:
-        """Keeps the gradient as the optimizer gets it, since that may change it in place. GradScaler leaves it to a fused
-        optimizer to unscale and to skip, through two attributes."""
-        scale, found_inf = getattr(optimizer, "grad_scale", None), getattr(optimizer, "found_inf", False)
-        unit = self._get_unit()
-        if self._pending is None and unit and (unit != _UNIT or scale is not None):
-            raise RuntimeError(
-                "the table took its step before its gradients were unscaled or clipped: call step() after the optimizer's"
-            )
-        pending = self._take_pending()
-        if pending and not found_inf:
-            if scale is not None:
-                pending.values.div_(float(scale))
-            self._settled = _merge([self._settled, pending])
-
-    def step(self, *, lr: float | None = None, number: int | None = None) -> None:
-        """Apply the gradients since the last step, as :meth:`mcomp.Table.step`. They are discarded even if that fails,
-        so that none is applied twice. Scaled gradients that have overflowed are skipped."""
-        is_discarded, is_scaled = self._pending and self.proxy.grad is None, self._get_unit() != _UNIT
-        settled, self._settled = self._settled, None
-        pending = self._take_pending()
-        if is_discarded and not settled:
-            raise RuntimeError("zero_grad() has discarded the table's gradients: call step() before it")
-        passed, self._passed = self._passed, []
-        if passed and not (pending or settled) and self.proxy.grad is not None:
-            raise RuntimeError("the result of autograd.grad() lacks the table's gradients: use backward()")
-        if pending and not is_scaled and self._may_be_scaled:
-            _refuse_scaler()
-            self._may_be_scaled = False
-        if pending and is_scaled and not pending.values.isfinite().all():
-            pending = None
-        if pending:
-            self.proxy.grad[2] = _UNIT  # so that _settle() notices later changes
-        if gradient := _merge([settled, pending]):
-            self.table.step(gradient.ids, gradient.values.div_(self._processes).numpy(), lr=lr, number=number)
-
-    def zero_grad(self, set_to_none: bool = True) -> None:
-        """Discard the gradients since the last step."""
-        super().zero_grad(set_to_none)
-        self._pending = self._settled = None
-
-    def _apply(self, fn: Callable[[torch.Tensor], torch.Tensor], recurse: bool = True) -> Any:
-        """``to(dtype)`` changes the type of the rows. The proxy needs the range of float32."""
+    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Any:
+        """``to(dtype)`` changes the type of the results."""
         self._dtype = fn(torch.empty(0, dtype=self._dtype)).dtype
-        return super()._apply(lambda tensor: fn(tensor).float(), recurse)
+        return super()._apply(fn, recurse)
 
-    def _check_external(self) -> None:
+    # ---- checkpoints and copies ----
+
+    def _list_tables(self, prefix: str) -> list[tuple[str, Table]]:
+        """Returns each table with the prefix of its keys in a state, which has the name of its first feature."""
+        firsts = {number: feature for feature, number in reversed(self._numbers.items())}
+        return [(f"{prefix}{firsts[number]}.", module.rows.table) for number, module in enumerate(self.tables)]
+
+    def _explain_missing_rows(self, what: str) -> str:
+        names = ", ".join(repr(module.rows.table.name) for module in self.tables)
+        return (
+            f"{what} would lack the rows of the table {names}: save them with grid.take_snapshot(label=...), "
+            "and create the module with external_rows=True"
+        )
+
+    def _save_to_state_dict(self, destination: dict[str, Any], prefix: str, keep_vars: bool) -> None:
         if not self.external_rows:
-            raise TypeError(
-                f"a saved or copied model would lack the rows of table {self.table.name!r}. Save them with "
-                "grid.take_snapshot(label=...) or table.export(), and create the Embedding with external_rows=True"
-            )
+            raise TypeError(self._explain_missing_rows("the state"))
+        super()._save_to_state_dict(destination, prefix, keep_vars)
+        for start, table in self._list_tables(prefix):
+            saved = checkpoint.save_mark(table)
+            destination.update({start + key: tensor for key, tensor in saved.items()})
 
-    def _save_to_state_dict(self, *arguments: Any) -> None:
-        self._check_external()
-        super()._save_to_state_dict(*arguments)
+    def _load_from_state_dict(
+        self, state: dict[str, Any], prefix: str, metadata: Any, strict: bool, missing: list[str], *lists: list[str]
+    ) -> None:
+        state.pop(f"{prefix}proxy", None)  # checkpoints of version 0.9 have this parameter, which meant nothing
+        for start, table in self._list_tables(prefix):
+            mark = state.pop(start + checkpoint.MARK_KEY, None)
+            if mark is not None:
+                checkpoint.check_mark(table, mark)
+        super()._load_from_state_dict(state, prefix, metadata, strict, missing, *lists)
 
-    def __getstate__(self) -> dict[str, Any]:
-        self._check_external()
-        fresh: dict[str, Any] = {"_arrived": [], "_passed": [], "_pending": None, "_settled": None, "_hooked_id": 0}
-        return {**super().__getstate__(), **fresh, "_may_be_scaled": True}
-
-    def extra_repr(self) -> str:
-        """Describe the module for ``print()``."""
-        return f"{self.table.name!r}, {self.table.width}"
-
-
-_trained: weakref.WeakSet[Embedding] = weakref.WeakSet()
-
-
-@torch.compiler.disable  # type: ignore[untyped-decorator]
-def _before_optimizer_step(optimizer: torch.optim.Optimizer, *_: Any) -> None:
-    for module in list(_trained):
-        if any(parameter is module.proxy for group in optimizer.param_groups for parameter in group["params"]):
-            module._settle(optimizer)
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        if not self.external_rows:
+            refuse_pickle(self._explain_missing_rows("a pickled or copied model"), protocol)
+        return super().__reduce_ex__(protocol)
 
 
-register_optimizer_step_pre_hook(_before_optimizer_step)
+class _SingleTableModule(_TableModule):
+    """A module with one feature."""
+
+    @property
+    def table(self) -> Table:
+        """The table."""
+        return self.tables[0].rows.table  # type: ignore[no-any-return]
+
+    @property
+    def embedding_dim(self) -> int:
+        """The table's width."""
+        return self.table.width
+
+
+class Embedding(_SingleTableModule):
+    """Like ``torch.nn.Embedding``, but the weights and their optimizer are those of a table. Train it with
+    :func:`with_tables`.
+
+    ``padding_idx``: an id that gets no gradient. Its row is zero unless the table stores one.
+    ``max_norm``: rows with a larger norm are scaled down in the table when they are looked up.
+    ``sparse``: has no effect, since only the rows of the batch have a gradient.
+    ``external_rows``: the rows are saved in another way, such as a snapshot. This allows a ``state_dict()`` without them,
+    and copies and pickles, which use the same table.
+    """
+
+    def __init__(
+        self,
+        table: Table,
+        padding_idx: int | str | None = None,
+        max_norm: float | None = None,
+        norm_type: float = 2.0,
+        scale_grad_by_freq: bool = False,
+        sparse: bool = False,
+        *,
+        device: Any = None,
+        dtype: torch.dtype | None = None,
+        external_rows: bool = False,
+    ) -> None:
+        super().__init__(
+            {"table": table},
+            padding_idx=padding_idx,
+            max_norm=max_norm,
+            norm_type=norm_type,
+            scale_grad_by_freq=scale_grad_by_freq,
+            sparse=sparse,
+            device=device,
+            dtype=dtype,
+            external_rows=external_rows,
+        )
+
+    def forward(self, input: Any) -> Tensor:  # noqa: A002
+        """Return the rows of a tensor, array or list of ids."""
+        return self._look_up({"table": input})["table"]
+
+    @torch.compiler.disable  # type: ignore[untyped-decorator]
+    def step(self, *, lr: float | None = None, number: int | None = None) -> None:
+        """Without :func:`with_tables`, call this after each step of the optimizer that has the module's parameter. It
+        applies the gradient that the optimizer saw, as :meth:`mcomp.Table.step`. The gradient is discarded even if that
+        fails, so that it is never applied twice."""
+        step_manually(self.tables[0].rows, lr, number)
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        if "proxy" in state["_parameters"]:  # a model that version 0.9 has pickled
+            Embedding.__init__(self, state["table"], dtype=state["_dtype"], external_rows=True)
+            self.train(state["training"]).requires_grad_(state["_parameters"]["proxy"].requires_grad)
+        else:
+            super().__setstate__(state)
+
+
+class EmbeddingBag(_SingleTableModule):
+    """Like ``torch.nn.EmbeddingBag``. See :class:`Embedding` for the arguments that differ."""
+
+    def __init__(
+        self,
+        table: Table,
+        max_norm: float | None = None,
+        norm_type: float = 2.0,
+        scale_grad_by_freq: bool = False,
+        mode: str = "mean",
+        sparse: bool = False,
+        *,
+        include_last_offset: bool = False,
+        padding_idx: int | str | None = None,
+        device: Any = None,
+        dtype: torch.dtype | None = None,
+        external_rows: bool = False,
+    ) -> None:
+        super().__init__(
+            {"table": table},
+            padding_idx=padding_idx,
+            max_norm=max_norm,
+            norm_type=norm_type,
+            scale_grad_by_freq=scale_grad_by_freq,
+            mode=mode,
+            sparse=sparse,
+            include_last_offset=include_last_offset,
+            device=device,
+            dtype=dtype,
+            external_rows=external_rows,
+        )
+
+    def forward(self, input: Any, offsets: Any = None, per_sample_weights: Tensor | None = None) -> Tensor:  # noqa: A002
+        """Return one pooled row for each bag of ids."""
+        return self._look_up({"table": Bags(input, offsets, per_sample_weights)})["table"]
+
+
+class EmbeddingCollection(_TableModule):
+    """Looks up many features in one round of requests, and each distinct id of a table once::
+
+        embeddings = EmbeddingCollection({"user": users, "item": items, "history": items}, mode="sum")
+        rows = embeddings({"user": user_ids, "item": item_ids, "history": Bags(history_ids, offsets)})
+
+    ``tables`` has the table of each feature. The other arguments are those of :class:`EmbeddingBag`, and apply to all.
+    """
+
+    def forward(self, batch: Mapping[str, Any] | Prefetched) -> dict[str, Tensor]:
+        """Return the rows of each feature in the batch: one for each id, or for each bag of :class:`Bags`."""
+        if not isinstance(batch, Prefetched):
+            return self._look_up(batch)
+        return self._use_prefetched(batch)  # type: ignore[no-any-return]
+
+    @torch.compiler.disable  # type: ignore[untyped-decorator]
+    def _use_prefetched(self, batch: Prefetched) -> dict[str, Tensor]:
+        reads, batch._reads = batch._reads, None
+        return self._look_up(batch._batch, reads if batch._owner is self else None)  # type: ignore[no-any-return]
+
+    @torch.compiler.disable  # type: ignore[untyped-decorator]
+    def prefetch(self, batch: Mapping[str, Any]) -> Prefetched:
+        """Start to read a batch's rows in the background, and return an object to pass in place of the batch. Call this
+        after the current batch's forward pass, and leave the batch's tensors unchanged.
+
+        The result is the same as without it, since rows that this process or its ``DistributedDataParallel`` changes
+        meanwhile are read again."""
+        return Prefetched(self, dict(batch), Prefetch(self._create_lookups(batch)))

@@ -1,0 +1,239 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What mcomp.torch does that PyTorch's own modules have no counterpart for."""
+
+import contextlib
+import copy
+import gc
+import io
+import os
+import pickle
+import re
+import weakref
+from unittest import mock
+
+import numpy as np
+import torch
+from numpy.testing import assert_array_equal
+
+from lib import case
+from lib.grid import Port
+
+from .support import TOP, GridCase, mcomp
+
+Embedding, EmbeddingCollection = mcomp.torch.Embedding, mcomp.torch.EmbeddingCollection
+IDS = torch.tensor([1, 2])
+
+
+def create_optimizer(module):
+    return mcomp.torch.with_tables(torch.optim.SGD(module.parameters()))
+
+
+def train(module, optimizer, ids=IDS):
+    optimizer.zero_grad()
+    module(ids).sum().backward()
+    optimizer.step()
+
+
+def through_a_file(state):
+    torch.save(state, file := io.BytesIO())
+    return torch.load(io.BytesIO(file.getvalue()))
+
+
+class Modules(GridCase):
+    def test_tables_match_the_optimizers_of_pytorch(self):
+        seed = int(os.environ.get("MCOMP_TEST_SEED") or torch.seed())
+        torch.manual_seed(seed)
+        for optimizer, theirs in (
+            (mcomp.SGD(0.1), torch.optim.SGD),
+            (mcomp.Adagrad(0.1), torch.optim.Adagrad),
+            (mcomp.Adam(0.1), torch.optim.SparseAdam),
+        ):
+            manual, automatic = (Embedding(self.create_table(9, optimizer, seed=1)) for _ in range(2))
+            local = torch.nn.Embedding.from_pretrained(manual(torch.arange(50)).detach(), freeze=False, sparse=True)
+            # Decay and momentum must not reach the rows.
+            steppers = [
+                theirs(local.parameters(), lr=0.1),
+                torch.optim.SGD(manual.parameters(), 0.1, 0.9, weight_decay=0.5, nesterov=True, foreach=True),
+                mcomp.torch.with_tables(torch.optim.AdamW(automatic.parameters(), 0.1, weight_decay=0.5)),
+            ]
+            for number in range(1, 21):
+                ids, factors = torch.randint(50, (2, 4, 5)), torch.randint(-64, 64, (2, 4, 5, 9)) / 64
+                for module, stepper in zip((local, manual, automatic), steppers):
+                    sum((module(ids[half]).mul_(factors[half])).sum() for half in range(2)).backward()
+                    stepper.param_groups[0]["lr"] = rate = 0.1 / number**0.5
+                    stepper.step()
+                    stepper.zero_grad()
+                manual.step(lr=rate, number=number)
+                automatic.step()  # does nothing
+                steppers[2].load_state_dict(through_a_file(steppers[2].state_dict()))
+            for module in manual, automatic:
+                torch.testing.assert_close(module(torch.arange(50)), local.weight, msg=f"{optimizer}, seed {seed}")
+
+    def test_step_follows_only_an_optimizer(self):
+        module = Embedding(self.create_table(scale=0))
+        optimizer, scaler = torch.optim.SGD(module.parameters()), torch.amp.GradScaler("cpu")
+        scaler.scale(module(IDS).sum()).backward()
+        self.assertRaisesRegex(RuntimeError, "after the optimizer's", module.step)
+        scaler.scale(module(IDS).sum()).backward()
+        scaler.unscale_(optimizer)
+        module.step()
+        self.assertRaisesRegex(RuntimeError, "after the optimizer's", scaler.step, optimizer)
+        (torch.inf * module(IDS).sum()).backward()
+        optimizer.step()
+        self.assertRaises(ValueError, module.step)
+        module.step()
+        self.assertEqual(len(module.table), 0)
+
+    def test_optimizers_that_are_refused(self):
+        module, with_tables = Embedding(self.create_table()), mcomp.torch.with_tables
+        self.assertRaisesRegex(ValueError, "no parameter", create_optimizer, torch.nn.Linear(1, 1))
+        self.assertRaisesRegex(TypeError, "LBFGS", with_tables, torch.optim.LBFGS(module.parameters()))
+        scheduler = torch.optim.lr_scheduler.StepLR(torch.optim.SGD(module.parameters()), 1)
+        self.assertRaisesRegex(ValueError, "before you create a scheduler", with_tables, scheduler.optimizer)
+        optimizer = with_tables(torch.optim.SGD(module.parameters(), 0))
+        optimizer.param_groups[0]["lr"] = 0.1
+        self.assertRaisesRegex(RuntimeError, "began with lr=0", train, module, optimizer)
+        self.assertRaisesRegex(RuntimeError, "omit step", module.step, lr=0.1)
+
+    def test_a_failed_step_is_not_repeated(self):
+        kept, dropped = self.create_table(scale=0), self.create_table(scale=0)
+        module = EmbeddingCollection({"dropped": dropped, "kept": kept})
+        optimizer = create_optimizer(module)
+        sum(rows.sum() for rows in module({"dropped": IDS, "kept": IDS}).values()).backward()
+        dropped.drop()
+        self.assertRaises(mcomp.NotFound, optimizer.step)
+        self.assertRaises(mcomp.NotFound, module, module.prefetch({"dropped": IDS + 5}))
+        self.grid.table(dropped.name, 4, optimizer=dropped.optimizer, scale=0)
+        for _ in range(2):
+            optimizer.step()
+        assert_array_equal(kept[IDS], -1)
+        train(lambda ids: module({"dropped": ids})["dropped"], optimizer)
+        assert_array_equal(dropped[IDS], -1)
+
+    def test_the_rows_have_the_type_of_the_model(self):
+        module = Embedding(self.create_table(scale=0))
+        optimizer = create_optimizer(module)
+        for number, dtype in enumerate((torch.float16, torch.bfloat16, torch.float64), 1):
+            self.assertEqual(module.to(dtype)(IDS).dtype, dtype)
+            train(module, optimizer)
+            assert_array_equal(module.table[IDS], -number)
+
+    def test_text_ids_and_padding(self):
+        table = self.create_table(ids=str)
+        module, before = mcomp.torch.EmbeddingBag(table, padding_idx="<pad>"), table[["a", "b"]]
+        self.assertFalse(Embedding(table, "<pad>")("<pad>").any())
+        train(module, create_optimizer(module), [["a", "<pad>"], ["a", "b"]])
+        np.testing.assert_allclose(table[["a", "b"]], before - [[1.5], [0.5]], atol=1e-6)
+        self.assertEqual(len(table), 2)
+
+    def test_bad_and_empty_batches(self):
+        module = Embedding(self.create_table(ids="uint64"))
+        self.assertRaisesRegex(TypeError, "integers", module, torch.ones(2))
+        self.assertRaisesRegex(ValueError, "out of range", module, -IDS)
+        self.assertRaisesRegex(KeyError, "no feature 'b'", EmbeddingCollection({"a": module.table}), {"b": IDS})
+        optimizer = create_optimizer(module)
+        for ids in IDS[:0], [], [2**64 - 1], torch.tensor(3), IDS.to(torch.uint8):
+            train(module, optimizer, ids)
+        self.assertEqual(len(module.table), 4)
+
+    def test_a_collection_reads_distinct_ids_in_one_round(self):
+        users, items = self.create_table(), self.create_table(5)
+        module = EmbeddingCollection({"user": users, "item": items, "seen": self.grid.table(items.name)})
+        batch = {"seen": torch.arange(40) % 20, "user": torch.arange(30), "item": torch.arange(10, 25)}
+        expected = {
+            feature: torch.tensor((users if feature == "user" else items)[ids]) for feature, ids in batch.items()
+        }
+        gather = mcomp._tables.reading.gather
+        with (
+            mock.patch.object(self.grid, "_run", wraps=self.grid._run) as rounds,
+            mock.patch("mcomp._tables.reading.gather", wraps=gather) as gathers,
+        ):
+            torch.testing.assert_close(module(batch), expected)
+        self.assertEqual((rounds.call_count, [len(call.args[1]) for call in gathers.call_args_list]), (1, [25, 30]))
+
+    def test_prefetched_rows_are_current(self):
+        table = self.create_table()
+        module, other = EmbeddingCollection({"a": table}), Embedding(self.grid.table(table.name))
+        optimizer, ids = create_optimizer(other), torch.arange(9)
+        for change in lambda: None, lambda: train(other, optimizer), lambda: table.add_at(5, 1):
+            ahead = module.prefetch({"a": ids})
+            ahead._reads._future.result()
+            change()
+            for _ in range(2):
+                assert_array_equal(module(ahead)["a"].detach(), table[ids])
+
+    def test_a_module_is_collected(self):
+        module = Embedding(self.create_table())
+        module(IDS).sum().backward()
+        parameter = weakref.ref(next(module.parameters()))
+        del module
+        gc.collect()
+        self.assertIsNone(parameter())
+
+
+class Checkpoints(GridCase):
+    def test_a_model_is_not_saved_without_its_rows(self):
+        module = Embedding(self.create_table(scale=0))
+        module(IDS).sum().backward()
+        for save in copy.deepcopy, pickle.dumps, Embedding.state_dict:
+            self.assertRaisesRegex(TypeError, "lack the rows", save, module)
+        module.external_rows = True
+        for number, other in enumerate((copy.deepcopy(module), pickle.loads(pickle.dumps(module))), 1):
+            train(other, create_optimizer(other))
+            assert_array_equal(module.table[IDS], -number)
+            other.requires_grad_(False)
+            self.assertTrue(module(IDS).requires_grad)
+
+    def test_external_rows_must_not_be_newer(self):
+        table = self.create_table()
+        module = Embedding(table, external_rows=True)
+        optimizer = create_optimizer(module)
+        train(module, optimizer)
+        state = through_a_file(module.state_dict())
+        self.real.mcomp("snapshot", "now", "--label", "external")
+        module.load_state_dict(state)
+        for step, names in (
+            (lambda: train(module, optimizer), []),
+            (lambda: train(module, optimizer), [f"dict/{table.name}"]),
+            (lambda: table.step(7, np.ones(4)), [f"dict/{table.name}"]),
+        ):
+            step()
+            for loader in module, Embedding(self.grid.table(table.name), external_rows=True):
+                self.assertRaisesRegex(RuntimeError, "has been stepped since", loader.load_state_dict, state)
+            self.real.mcomp("snapshot", "restore", "--yes", "external", *names)
+            module.load_state_dict(state)
+
+    def test_checkpoints_of_0_9(self):
+        proxy, dense = torch.nn.Parameter(torch.zeros(4)), torch.nn.Linear(4, 1)
+        old_optimizer = torch.optim.Adam([proxy, *dense.parameters()])
+        dense(proxy).backward()
+        old_optimizer.step()
+        table = self.create_table(scale=0)
+        model = torch.nn.Sequential(Embedding(table, external_rows=True), dense)
+        optimizer = mcomp.torch.with_tables(torch.optim.Adam(model.parameters()))
+        model.load_state_dict({"0.proxy": proxy.data, **dense.state_dict(prefix="1.")})
+        optimizer.load_state_dict(old_optimizer.state_dict())
+        train(model[0], optimizer)
+        state = {**vars(torch.nn.Module()), "_parameters": {"proxy": proxy}, "table": table, "_dtype": torch.float32}
+        unpickled = Embedding.__new__(Embedding)
+        unpickled.__setstate__(state)
+        train(unpickled, create_optimizer(unpickled))
+        assert_array_equal(table[IDS], -2)
+
+
+class Manual(GridCase):
+    @case.only_in_full_runs
+    def test_the_examples_learn(self):
+        """Each block of Python on the page is a whole program, which prints its loss at the end."""
+        programs = re.findall(r"```python\n(.*?)```", (TOP / "docs" / "use" / "pytorch.md").read_text(), re.DOTALL)
+        self.assertEqual(len(programs), 3)
+        for program in programs:
+            with open(path := self.real.path("example.py"), "w", encoding="utf-8") as file:
+                file.write(program)
+            launcher = "-m torch.distributed.run --master-addr=127.0.0.1 --nproc-per-node=2".split()
+            with contextlib.closing(Port()) as port:
+                launcher.append(f"--master-port={port.number}")
+            output = self.run_python(*(launcher if "distributed" in program else ()), path, cwd=os.path.dirname(path))
+            self.assertLess(float(re.findall(r"loss (\d\.\d+)", output)[-1]), 0.2, output)
+            for name in re.findall(r'grid\.table\("(\w+)"', program):
+                self.grid.table(name).drop()
