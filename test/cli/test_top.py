@@ -65,6 +65,14 @@ class Top(unittest.TestCase):
         done = run("top", "-n", 2, "--interval", "100ms", "--timeout", "500ms", config=self.grid.config)
         self.assertIn("warning: The grid is ", done.stderr)
 
+    def test_the_last_snapshot_is_known_after_a_restart(self):
+        grid = self.enterContext(Grid(snapd=True))
+        grid.mcomp("snapshot", "now")
+        grid.kill_snapd()
+        grid.start_snapd(0)
+        with Screen("top", "--interval", "200ms", config=grid.config, columns=120) as screen:
+            screen.wait_for(r"snapshot: last one ")
+
     def test_wrong_usage(self):
         done = run("top", "--interval", "1ms", config=self.grid.config)
         self.assertEqual((done.returncode, done.stdout), (2, ""))

@@ -5,6 +5,9 @@
 #include <string.h>
 
 #include "cli/grid_nodes.h"
+#include "net/wire/wire.h"
+
+static_assert(WIRE_OP_COUNT <= NODE_STATS_MAX, "the last operations would be missing from all figures");
 
 struct stats_query {
     struct node_stats *nodes;

@@ -7,7 +7,7 @@
 
 #include "mcomp_look.h"
 
-#define NODE_STATS_MAX 64u /* Servers have more kinds of operation than MCOMP_OPERATIONS_MAX. */
+#define NODE_STATS_MAX 128u /* Servers have more kinds of operation than MCOMP_OPERATIONS_MAX. */
 
 struct node_stats {
     uint32_t node;

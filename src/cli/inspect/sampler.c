@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/inspect/sampler.h"
 
-#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,16 +22,21 @@ static double rate(uint64_t now, uint64_t before, double seconds)
     return seconds > 0 && now >= before ? (double)(now - before) / seconds : 0;
 }
 
-/** Returns true if the operation carries an application's call, as opposed to upkeep, monitoring or the second phase of a transaction. The dashboard in
- *  docs/grafana has the same list. */
+/** Returns true if the operation carries an application's call. Only the exceptions are listed, so that every new kind of request counts, even on a node
+ *  that is newer than this program. The dashboard in docs/grafana has the same list. */
 static bool is_call(const char *operation)
 {
-    static const char *const patterns[] = {"read", "write", "add", "cas", "multi", "update", "reduce", "execute", "prepare", "steps", "prepare-steps",
-                                           "dict-*", "job-*", "log-read", "take", "release", "holders", "look-up", "open-part", "*-region"};
-    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
-        if (fnmatch(patterns[i], operation, 0) == 0)
-            return true;
-    return false;
+    static const char *const exceptions[] = {
+        /* upkeep of connections, sessions and names, and the second phase of transactions */
+        "unknown", "hello", "impersonate", "open-session", "close-session", "keep-owner", "decide", "resolve", "check-name", "new-region-epoch",
+        /* monitoring */
+        "status", "stats", "diagnose", "clients", "quotas", "map", "watch", "list-transactions",
+        /* administration */
+        "end-clients", "recover", "reclaim", "end-copies", "compare-copies", "restore-begin", "restore-data", "restore-end"};
+    for (size_t i = 0; i < sizeof exceptions / sizeof *exceptions; i++)
+        if (strcmp(exceptions[i], operation) == 0)
+            return false;
+    return true;
 }
 
 /** Sums the latencies and errors of all calls. Returns false if they are unknown. */
@@ -101,6 +105,15 @@ static void ask_leader(struct sampler *sampler)
     sampler->is_round_hidden = status == MCOMP_PERMISSION_DENIED;
     if (status != MCOMP_OK)
         sampler->round = NULL;
+    /* A restarted process knows of earlier snapshots only from its directory, which is too costly to read each time. */
+    bool needs_files = sampler->round && !sampler->round->round_status->last;
+    if (sampler->files && (!needs_files || !sampler->files->round_status->newest)) {
+        mcomp__snapshot__v1__response__free_unpacked(sampler->files, NULL);
+        sampler->files = NULL;
+    }
+    if (needs_files && !sampler->files &&
+        exchange_ask_round(&exchange, true, exchange_deadline((uint64_t)sampler->timeout_ms * 1000000u), &sampler->files, &ignored) != MCOMP_OK)
+        sampler->files = NULL;
     exchange_close(&exchange);
 }
 
@@ -204,6 +217,7 @@ bool sampler_open(struct sampler *sampler, const struct cli *cli, struct mcomp *
 void sampler_close(struct sampler *sampler)
 {
     mcomp__snapshot__v1__response__free_unpacked(sampler->round, NULL);
+    mcomp__snapshot__v1__response__free_unpacked(sampler->files, NULL);
     view_poller_stop(sampler->poller);
     json_decref(sampler->view);
     free(sampler->nodes);

@@ -41,6 +41,7 @@ struct sampler {
     struct node_sample *nodes;   /* owned */
     struct node_sample all;      /* sums; state: the worst */
     exchange_response *round;    /* owned: what the process that leads snapshots says; NULL: none does */
+    exchange_response *files;    /* owned: its response with the newest file, while it has led no snapshot; or NULL */
     struct view_poller *poller;  /* owned */
     json_t *view;                /* owned: machines and health, see grid_view_json(); NULL until they are known */
     bool needs_view;             /* sampler_look() waits until they are */

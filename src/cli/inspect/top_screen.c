@@ -71,15 +71,16 @@ void top_snapshot_text(const struct sampler *sampler, char *text, size_t room)
         running_text(sampler, status, text, room);
         return;
     }
-    if (!status->last) {
+    const Mcomp__Snapshot__V1__Header *last = sampler->files ? sampler->files->round_status->newest : status->last;
+    if (!last) {
         snprintf(text, room, "snapshot: none yet%s%s", status->last_error[0] ? ": " : "", status->last_error);
         return;
     }
     char ago[UNITS_TEXT_BYTES], pause[UNITS_TEXT_BYTES];
-    uint64_t now_ns = clock_utc_ns(), cut_ns = status->last->cut_utc_ns, age_s = now_ns > cut_ns ? (now_ns - cut_ns) / 1000000000u : 0;
+    uint64_t now_ns = clock_utc_ns(), cut_ns = last->cut_utc_ns, age_s = now_ns > cut_ns ? (now_ns - cut_ns) / 1000000000u : 0;
     snprintf(text, room, "snapshot: last one %s%s, writers paused for %s%s%s", age_s ? units_format_duration(age_s * 1000000000u, ago) : "just now",
              age_s ? " ago" : "",
-             units_format_duration(status->last->longest_pause_ns, pause), status->last_error[0] ? "; failed since: " : "", status->last_error);
+             units_format_duration(last->longest_pause_ns, pause), status->last_error[0] ? "; failed since: " : "", status->last_error);
 }
 
 /* ---- drawing ---- */
