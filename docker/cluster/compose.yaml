@@ -33,40 +33,40 @@ services:
     environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-0 }
     networks: { default: { aliases: [mcomp, mcompd-0, snapd-0] } }
     ports: ["127.0.0.1:7100:8100", "127.0.0.1:7200:8200"]
-    volumes: [".:/etc/mcomp:ro,z", "state-0:/var/lib/mcomp", "snapshots-0:/var/lib/mcomp/snapshots", "tmp-0:/var/tmp"]
+    volumes: ["./config:/etc/mcomp:ro,z", "state-0:/var/lib/mcomp", "snapshots-0:/var/lib/mcomp/snapshots", "tmp-0:/var/tmp"]
   node-1:
     <<: *node
     environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-1 }
     networks: { default: { aliases: [mcomp, mcompd-1, snapd-1] } }
     ports: ["127.0.0.1:7101:8100", "127.0.0.1:7201:8200"]
-    volumes: [".:/etc/mcomp:ro,z", "state-1:/var/lib/mcomp", "snapshots-1:/var/lib/mcomp/snapshots", "tmp-1:/var/tmp"]
+    volumes: ["./config:/etc/mcomp:ro,z", "state-1:/var/lib/mcomp", "snapshots-1:/var/lib/mcomp/snapshots", "tmp-1:/var/tmp"]
   node-2:
     <<: *node
     environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-2 }
     networks: { default: { aliases: [mcomp, mcompd-2, snapd-2] } }
     ports: ["127.0.0.1:7102:8100", "127.0.0.1:7202:8200"]
-    volumes: [".:/etc/mcomp:ro,z", "state-2:/var/lib/mcomp", "snapshots-2:/var/lib/mcomp/snapshots", "tmp-2:/var/tmp"]
+    volumes: ["./config:/etc/mcomp:ro,z", "state-2:/var/lib/mcomp", "snapshots-2:/var/lib/mcomp/snapshots", "tmp-2:/var/tmp"]
   node-3:
     <<: *node
     profiles: [more]
     environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-3 }
     networks: { default: { aliases: [mcompd-3, snapd-3] } }
     ports: ["127.0.0.1:7103:8100", "127.0.0.1:7203:8200"]
-    volumes: [".:/etc/mcomp:ro,z", "state-3:/var/lib/mcomp", "snapshots-3:/var/lib/mcomp/snapshots", "tmp-3:/var/tmp"]
+    volumes: ["./config:/etc/mcomp:ro,z", "state-3:/var/lib/mcomp", "snapshots-3:/var/lib/mcomp/snapshots", "tmp-3:/var/tmp"]
   node-4:
     <<: *node
     profiles: [more]
     environment: { MCOMP_RUNNER: compose, MCOMP_HOST: node-4 }
     networks: { default: { aliases: [mcompd-4, snapd-4] } }
     ports: ["127.0.0.1:7104:8100", "127.0.0.1:7204:8200"]
-    volumes: [".:/etc/mcomp:ro,z", "state-4:/var/lib/mcomp", "snapshots-4:/var/lib/mcomp/snapshots", "tmp-4:/var/tmp"]
+    volumes: ["./config:/etc/mcomp:ro,z", "state-4:/var/lib/mcomp", "snapshots-4:/var/lib/mcomp/snapshots", "tmp-4:/var/tmp"]
 
   web:
     <<: *common
     command: [mcomp, web, --listen, "0.0.0.0:7180", --plain-http, --url, "http://127.0.0.1:7180"]
     environment: { TMPDIR: /var/tmp }
     ports: ["127.0.0.1:7180:7180"]
-    volumes: [".:/etc/mcomp:ro,z", "tmp-web:/var/tmp"]
+    volumes: ["./config:/etc/mcomp:ro,z", "tmp-web:/var/tmp"]
     healthcheck: { disable: true }
 
 volumes:

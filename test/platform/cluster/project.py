@@ -78,7 +78,8 @@ class Project:
 
     def edit(self, name: str, pattern: str, replacement: str) -> None:
         """Replaces a file, as an editor does."""
-        path, edited = self.directory / name, self.directory / f"{name}.new"
+        path = self.directory / ("config" if (self.directory / "config" / name).exists() else "") / name
+        edited = path.with_name(f"{name}.new")
         edited.write_text(re.sub(pattern, replacement, path.read_text(), flags=re.M))
         edited.chmod(0o644)
         edited.replace(path)

@@ -26,6 +26,9 @@ def with_added_nodes(text):
 
 
 class Files(unittest.TestCase):
+    def test_the_hosts_commands_do_not_find_the_containers_file(self):
+        self.assertNotIn("mcomp.cfg", os.listdir(os.path.join(TOP, "docker", "cluster")))
+
     def test_it_bears_the_version_of_the_project(self):
         version = re.search(r"project\(mcomp VERSION (\S+)", text_of("CMakeLists.txt")).group(1)
         self.assertIn(f"ARG VERSION={version}\n", text_of("docker", "Dockerfile"))
@@ -41,7 +44,7 @@ class Files(unittest.TestCase):
             for name in ("cluster", "production", "kubernetes"):
                 path = os.path.join(folder, name)
                 with open(path, "w", encoding="utf-8") as file:
-                    file.write(with_added_nodes(text_of("docker", name, "mcomp.cfg")))
+                    file.write(with_added_nodes(text_of("docker", name, "config/mcomp.cfg" if name == "cluster" else "mcomp.cfg")))
                 shown = docker("run", "--rm", "--network", "none", "--volume", f"{path}:/etc/mcomp/mcomp.cfg:ro", containers.ENGINE.image,
                                "mcomp", "config", "check")
                 self.assertIn("64 MiB", shown)
