@@ -233,6 +233,7 @@ static struct {
     ev_timer poll;         /* checks the certificate files for changes */
     uint32_t failed_polls; /* consecutive polls that found unusable files */
     uint64_t ca_hash;      /* hash of the CAs against which the open connections have been checked */
+    bool is_public;        /* other machines can connect */
 } secured;
 
 enum mcomp_status daemon_secure(const struct config *config, uint32_t node)
@@ -335,6 +336,7 @@ enum mcomp_status daemon_bind(struct listener *listener, enum config_process pro
         code = exposure_refuse(secured.config, exposed->text, err);
     if (code != MCOMP_OK)
         listener_close(listener);
+    secured.is_public = code == MCOMP_OK && listener_is_public(listener);
     return code;
 }
 
@@ -366,8 +368,9 @@ static void handle_stop(struct daemon_signals *signals, uint32_t number)
     signals->stop(signals->arg);
 }
 
-/** Warns of the changes to mcomp.cfg that a reload does not apply. */
-static void report_ignored_settings(void)
+/** Warns of the changes to mcomp.cfg that a reload does not apply. Stops the process if it serves other machines without TLS, and the file no longer
+ *  allows that. */
+static void check_other_settings(struct daemon_signals *signals)
 {
     struct config fresh;
     struct err err;
@@ -378,8 +381,14 @@ static void report_ignored_settings(void)
         log_line(LOG_WARN, "main", "config", "", "%s. The settings stay as they were, and a restart would fail", err.text);
         return;
     }
-    if (config_list_changes(secured.config, &fresh, &secured.self, list))
+    if (secured.is_public && !secured.config->security.on && !exposure_is_allowed(&fresh)) {
+        (void)exposure_refuse(&fresh, "this process", &err);
+        log_line(LOG_ERROR, "main", "stop", "", "stopping, because trusted_network was removed: %s", err.text);
+        deadline_begin_exit();
+        signals->stop(signals->arg);
+    } else if (config_list_changes(secured.config, &fresh, &secured.self, list)) {
         log_line(LOG_WARN, "main", "config", "", "these changed settings take effect only when the servers and snapshot processes are restarted: %s", list);
+    }
     config_free(&fresh);
 }
 
@@ -394,7 +403,7 @@ static void handle_hangup(struct daemon_signals *signals)
     if (rights_reload())
         signals->recheck(signals->arg);
     handle_new_ca(signals);
-    report_ignored_settings();
+    check_other_settings(signals);
     log_line(LOG_INFO, "main", "reopen", "", "received SIGHUP: reopening the logs");
 }
 

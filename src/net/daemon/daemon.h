@@ -75,7 +75,7 @@ void daemon_block_signals(void);
 
 /** Signals of the main loop. Owner: main(). */
 struct daemon_signals {
-    void (*stop)(void *arg);   /* SIGTERM or SIGINT came, once or again; logged already */
+    void (*stop)(void *arg);   /* SIGTERM or SIGINT came, once or again, or SIGHUP has revoked trusted_network; logged already */
     void (*reopen)(void *arg); /* SIGHUP came; the log is reopened already, and the certificates are read again. May be NULL */
     void (*recheck)(void *arg); /* The rights or the CAs have changed: closes the connections that are no longer accepted. */
     void *arg;

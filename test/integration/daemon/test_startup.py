@@ -211,6 +211,27 @@ class Life(unittest.TestCase):
                 self.assertEqual(node.call("status")["node_status"]["exposed"], not grid.tls)
             socket.create_connection(("127.0.0.1", snapd_port.number)).close()
 
+    def test_removing_the_trust_stops_serving_other_machines(self):
+        ports = [self.enterContext(contextlib.closing(Port("0.0.0.0"))).number for _ in range(2)]
+        with Grid(nodes=2, start=False, snapd=True, tls=False, trusted_network=True) as grid:
+            public = [launch(0, ["--listen", f"0.0.0.0:{port}"]) for port, launch in zip(ports, (grid.launch, grid.launch_snapd))]
+            local = grid.launch(1)
+            for daemon in (*public, local):
+                daemon.wait_notice("READY=1")
+                daemon.kill(signal.SIGHUP)
+                wait_until(lambda: "received SIGHUP" in daemon.log(), what="a reload")
+                self.assertNotIn("stopping", daemon.log())
+            grid.trusted_network = False
+            grid.write_config()
+            for daemon in (*public, local):
+                daemon.kill(signal.SIGHUP)
+            for daemon in public:
+                self.assertEqual(daemon.wait(), 0)
+                self.assertIn("stopping, because trusted_network was removed", daemon.log())
+            wait_until(lambda: local.log().count("received SIGHUP") == 2, what="the second reload")
+            with Connection(grid.port(1), tls=False) as node:
+                self.assertEqual(node.call("status")["status"], "OK")
+
     def test_environment_says_which_node_it_is(self):
         with Grid(nodes=2, start=False) as grid:
             server = Daemon("mcompd", ["--config", grid.config], grid.path("self.err"), grid.path("notify-self"), {"MCOMP_NODE": "1"})
