@@ -154,9 +154,9 @@ func (n *node) remedy() string {
 	case n.addresses.wasReached || !n.mayQueryGrid():
 		return ""
 	case n.grid.config.origin.seeds != nil:
-		return "; if the node is running, set its outside_address in the servers' mcomp.cfg, and connect to an outside address"
+		return "; if the node is running, check its address; a client in another network needs its outside_address"
 	}
-	return "; if the node is running, check its address in this client's mcomp.cfg"
+	return "; if the node is running, check its address in this client's mcomp.cfg, or set MCOMP_URL to an outside address"
 }
 
 // A search looks for one node. Its methods that try something report whether they have changed an address.

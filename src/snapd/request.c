@@ -100,7 +100,7 @@ static enum mcomp_status check_rights(const struct rights *rights, const Request
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_LIST:
         return rights_check_privilege(rights, MAY_SNAPSHOT, "list snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_ROUND_QUERY:
-        return rights_check_privilege(rights, (enum privilege)(MAY_SNAPSHOT | MAY_MONITOR), "see how snapshots go", err);
+        return rights_check_privilege(rights, (enum privilege)(MAY_SNAPSHOT | MAY_MONITOR), "take snapshots, or see their status", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_PULL_FILE:
         return rights_check_privilege(rights, MAY_FETCH, "fetch snapshots", err);
     case MCOMP__SNAPSHOT__V1__REQUEST__OP_OFFER:

@@ -247,7 +247,7 @@ class OneCopy(Scenario):
         self.visit(patient_url(*reversed(tunnels)))
         self.succeed("open", patient_url(tunnels[1]))
         self.add(1)
-        self.assert_fails(0, "inside:.*set its outside_address", 1)
+        self.assert_fails(0, "inside:.*needs its outside_address", 1)
         self.close()
 
         def write_file() -> str:

@@ -246,7 +246,7 @@ static enum mcomp_status check_moment(const struct fetcher *fetcher, uint64_t re
     units_format_duration(requested_ns - shown_ns, gap);
     if (config_node_count(fetcher->config) > 1 && !fetcher->download.wants_summary)
         return err_set(err, MCOMP_FAILED_PRECONDITION,
-                       "the journals lack this moment, so nothing was changed: choose another time or a snapshot, or "
+                       "the journals lack this moment, so its data is unknown: choose another time or a snapshot, or "
                        "use the last moment before it with @%" PRIu64 " (%s, %s older than requested)",
                        shown_ns, shown, gap);
     cli_message(

@@ -270,8 +270,8 @@ void locator_append_remedy(struct locator *locator, uint32_t node, struct err *e
         return;
     err_append(err, "; if the node is running, ");
     err_append(err, locator->seeds
-                        ? "set its outside_address in the servers' mcomp.cfg, and connect to an outside address"
-                        : "check its address in this client's mcomp.cfg");
+                        ? "check its address; a client in another network needs its outside_address"
+                        : "check its address in this client's mcomp.cfg, or set MCOMP_URL to an outside address");
 }
 
 /* ---- opening and closing ---- */

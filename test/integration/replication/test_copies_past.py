@@ -104,7 +104,7 @@ class Past(unittest.TestCase):
             self.assertRegex(warnings, rb"closer moment cannot be read.*\n.*the journals lack this moment")
             self.assertEqual(read_at_or_before(grid, moments["other"], MIB - 5, 10), b"firstfirst")
             refused = grid.mcomp("snapshot", "restore", "--yes", f"@{moments['other']}", MIB - 5, 10, check=False)
-            self.assertIn(b"the journals lack this moment", refused.stderr)
+            self.assertIn(b"the journals lack this moment, so its data is unknown", refused.stderr)
             self.assertEqual(grid.mcomp("read", MIB - 5, 10, "--raw").stdout, b"thirdthird")
 
     def test_past_survives_the_loss_of_a_machine(self) -> None:

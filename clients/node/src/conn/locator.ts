@@ -158,6 +158,6 @@ export function findRemedy(context: Context, node: number): string {
     if (movedFrom) return `; attempts failed at ${formatEndpoint(movedFrom)}, from which the node has moved`;
     if (wasReached || hasResponded || !mayQueryGrid(context)) return "";
     return seedsOf(context)
-        ? "; if the node is running, set its outside_address in the servers' mcomp.cfg, and connect to an outside address"
-        : "; if the node is running, check its address in this client's mcomp.cfg";
+        ? "; if the node is running, check its address; a client in another network needs its outside_address"
+        : "; if the node is running, check its address in this client's mcomp.cfg, or set MCOMP_URL to an outside address";
 }

@@ -105,8 +105,8 @@ class Locator:
         if node in self._reached or not self.may_query_grid:
             return ""
         if self.config._seeds:
-            return "; if the node is running, set its outside_address in the servers' mcomp.cfg, and connect to an outside address"
-        return "; if the node is running, check its address in this client's mcomp.cfg"
+            return "; if the node is running, check its address; a client in another network needs its outside_address"
+        return "; if the node is running, check its address in this client's mcomp.cfg, or set MCOMP_URL to an outside address"
 
     def _run(self, search: _Search) -> None:
         node = search.node
