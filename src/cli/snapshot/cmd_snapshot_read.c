@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/minmax.h"
+#include "base/name.h"
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/output/byte_output.h"
@@ -122,19 +124,58 @@ static const struct arg_spec diff_operands[] = {
 struct difference {
     const struct cli *cli;
     uint64_t ranges, bytes;
+    struct region_directory directory[2]; /* of B and of A; empty if unreadable */
+    size_t next[2];                       /* for each, the first entry that a later range can overlap */
 };
+
+/** Returns the region that has this address in B, or else in A, or NULL. Addresses must ascend from call to call. */
+static const struct mcomp_region_info *find_region(struct difference *difference, uint64_t address)
+{
+    for (size_t i = 0; i < 2; i++) {
+        const struct region_directory *directory = &difference->directory[i];
+        size_t *next = &difference->next[i];
+        while (*next < directory->count && region_get_extent(directory, *next).to <= address)
+            ++*next;
+        if (*next < directory->count && region_get_extent(directory, *next).from <= address)
+            return &directory->entries[*next].info;
+    }
+    return NULL;
+}
+
+/** Prints a range, and where it starts in `region`, which may be NULL. For an array, that is the rows that it touches. */
+static void print_range(const struct cli *cli, uint64_t address, uint64_t length, const struct mcomp_region_info *region)
+{
+    char size[UNITS_TEXT_BYTES], where[64];
+    const uint64_t offset = region ? address - region->address : 0, end = region ? MIN(offset + length, region->bytes) : 0;
+    const uint64_t row_bytes = region && region->dimensions && region->shape[0] ? region->bytes / region->shape[0] : 0;
+    const uint64_t first_row = row_bytes ? offset / row_bytes : 0, last_row = row_bytes ? (end - 1) / row_bytes : 0;
+    if (cli->json) {
+        json_t *line = json_pack("{s:o, s:o}", "address", output_json_number(address), "length", output_json_number(length));
+        if (region)
+            json_object_update_new(line, json_pack("{s:o, s:o}", "region", output_json_text(NAME_SHOWN(region->name)), "offset", output_json_number(offset)));
+        if (row_bytes)
+            json_object_update_new(line, json_pack("{s:o, s:o}", "first_row", output_json_number(first_row), "last_row", output_json_number(last_row)));
+        (void)output_json_line(line, stdout);
+        return;
+    }
+    printf("0x%016" PRIx64 "  0x%016" PRIx64 "  %-*s", address, address + length - 1, region ? 10 : 0, units_format_bytes(length, size));
+    if (!row_bytes)
+        snprintf(where, sizeof where, "+%" PRIu64, offset);
+    else if (first_row == last_row)
+        snprintf(where, sizeof where, "[%" PRIu64 "]", first_row);
+    else
+        snprintf(where, sizeof where, "[%" PRIu64 ":%" PRIu64 "]", first_row, last_row + 1);
+    if (region)
+        printf("  %s%s%s", OUTPUT_ESCAPED(NAME_SHOWN(region->name)), where, offset + length > end ? " and beyond" : "");
+    putchar('\n');
+}
 
 static void take_range(void *arg, uint64_t address, uint64_t length)
 {
     struct difference *difference = arg;
-    char size[UNITS_TEXT_BYTES];
-    if (difference->cli->json) {
-        (void)output_json_line(json_pack("{s:o, s:o}", "address", output_json_number(address), "length", output_json_number(length)), stdout);
-    } else {
-        if (difference->ranges == 0)
-            printf("%-18s  %-18s  %s\n", "FIRST", "LAST", "LENGTH");
-        printf("0x%016" PRIx64 "  0x%016" PRIx64 "  %s\n", address, address + length - 1, units_format_bytes(length, size));
-    }
+    if (!difference->cli->json && difference->ranges == 0)
+        printf("%-18s  %-18s  %-10s  %s\n", "FIRST", "LAST", "LENGTH", "REGION");
+    print_range(difference->cli, address, length, find_region(difference, address));
     if (ferror(stdout))
         exit(cli_finish_output(difference->cli, CLI_FAILED)); /* the files may be large: nobody needs the rest */
     difference->ranges++;
@@ -165,7 +206,13 @@ static enum cli_exit compare(const struct cli *cli, struct snapshot_reader *left
 {
     struct difference difference = {.cli = cli};
     struct err err;
-    if (snapshot_diff(left, right, take_range, &difference, &err) != MCOMP_OK)
+    for (size_t i = 0; i < 2; i++)
+        if (place_read_snapshot_directory(i ? left : right, &difference.directory[i], &err) != MCOMP_OK)
+            difference.directory[i] = (struct region_directory){0}; /* the bytes can be compared without it */
+    enum mcomp_status status = snapshot_diff(left, right, take_range, &difference, &err);
+    for (size_t i = 0; i < 2; i++)
+        region_directory_free(&difference.directory[i]);
+    if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
     return conclude(&difference, snapshot_reader_grid_bytes(left), snapshot_reader_grid_bytes(right));
 }
@@ -193,10 +240,11 @@ const struct command command_snapshot_diff = {
     .name = "snapshot diff",
     .summary = "list the addresses at which two snapshots differ",
     .description = "Compare the data of two snapshot files byte by byte, and print the ranges that\n"
-                   "differ and their total size. With --json, each range is printed as a line of its\n"
-                   "own, followed by the total. Exits 0 if they are equal, 3 if they differ (also in\n"
-                   "size), 1 if a file cannot be read. Files need no grid and no configuration;\n"
-                   "names that 'snapshot list' shows are fetched from a node that has them.",
+                   "differ, with their regions and an array's rows, and their total size. With\n"
+                   "--json, each range is printed as a line of its own, followed by the total. Exits\n"
+                   "0 if they are equal, 3 if they differ (also in size), 1 if a file cannot be\n"
+                   "read. Files need no grid and no configuration; names that 'snapshot list' shows\n"
+                   "are fetched from a node that has them.",
     .examples = "  mcomp snapshot diff yesterday.mcsnap today.mcsnap\n"
                 "  mcomp --json snapshot diff yesterday.mcsnap today.mcsnap | jq .length",
     .operands = ARG_TABLE(diff_operands),
