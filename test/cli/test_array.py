@@ -398,6 +398,8 @@ class Tables(ShowCase):
         found = json.loads(self.show("--json", "t[:101]"))
         self.assertEqual((found["row_ids"], found["elements"]), (["0", "100"], [["0.0", "1.0"], ["2.0", "3.0"]]))
         page = self.web.json("elements", name="dict/t", table=1, index="149950")
+        self.assertEqual((page["problem"], page["next_id"], "rows" in page), ("this id is not stored", "150000", False))
+        page = self.web.json("elements", name="dict/t", table=1, index="149950:")
         self.assertEqual(page["row_ids"], {"1484": "148400", "1500": "150000", "1516": "151600"})
         self.grid.mcomp("snapshot", "now")
         for options in ([], ["-s", "newest"]):

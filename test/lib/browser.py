@@ -65,6 +65,9 @@ class Browser:
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         for domain in ("Page", "Runtime", "Log"):
             self.call(f"{domain}.enable")
+        self.resize(width, height, scale)
+
+    def resize(self, width, height, scale=1):
         self.call(
             "Emulation.setDeviceMetricsOverride",
             width=width,

@@ -22,6 +22,11 @@ def load_array(grid, name: str, array) -> None:
 
 
 class PageCase(unittest.TestCase):
+    def reload(self, page):
+        page.run("new Promise((done) => setTimeout(done))")  # the page records its view in a timer
+        page.run("window.is_old = true, location.reload()")
+        page.wait("!window.is_old && document.querySelectorAll('#tabs button').length === 4", "the reloaded page")
+
     def tab(self, page, name):
         page.run(f"[...document.querySelectorAll('#tabs button')].find((one) => one.textContent === '{name}').click()")
 

@@ -13,8 +13,6 @@
 
 /* ---- list ---- */
 
-static const char *const optimizers[] = {"none", "sgd", "adagrad", "rowwise-adagrad", "adam"};
-
 static const struct table_column columns[] = {{"NAME", false, 0}, {"ROWS", true, 0},  {"WIDTH", true, 0},
                                               {"IDS", false, 0},  {"TYPE", false, 0}, {"OPTIMIZER", false, 0},
                                               {"USED", true, 0}};
@@ -25,7 +23,7 @@ static json_t *describe_as_json(const char *name, const struct table_format *for
     return json_pack("{s:o, s:o, s:i, s:s, s:s, s:s, s:f, s:f, s:[f, f], s:f, s:o, s:o}", "name",
                      output_json_text(name), "rows", output_json_number(state->entries), "width", (int)format->width,
                      "ids", table_id_type_name(format), "dtype", table_weight_type_name(format), "optimizer",
-                     optimizers[format->optimizer], "lr", format->learning_rate, "eps", format->epsilon, "betas",
+                     table_optimizer_name(format), "lr", format->learning_rate, "eps", format->epsilon, "betas",
                      format->beta1, format->beta2, "scale", format->scale, "seed", output_json_number(format->seed),
                      "used_bytes", output_json_number(state->used_bytes));
 }
@@ -40,7 +38,7 @@ static bool add_line(struct table *lines, const char *name, const struct table_f
     snprintf(cells[2].text, TABLE_CELL_BYTES, "%" PRIu32, format->width);
     snprintf(cells[3].text, TABLE_CELL_BYTES, "%s", table_id_type_name(format));
     snprintf(cells[4].text, TABLE_CELL_BYTES, "%s", table_weight_type_name(format));
-    snprintf(cells[5].text, TABLE_CELL_BYTES, "%s", optimizers[format->optimizer]);
+    snprintf(cells[5].text, TABLE_CELL_BYTES, "%s", table_optimizer_name(format));
     units_format_bytes(state->used_bytes, cells[6].text);
     return true;
 }

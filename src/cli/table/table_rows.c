@@ -34,6 +34,12 @@ const char *table_weight_type_name(const struct table_format *format)
                                                   : "bfloat16";
 }
 
+const char *table_optimizer_name(const struct table_format *format)
+{
+    static const char *const names[] = {"none", "sgd", "adagrad", "rowwise-adagrad", "adam"};
+    return names[format->optimizer];
+}
+
 /* ---- opening ---- */
 
 static enum mcomp_status open_live(struct table_rows *rows, struct mcomp *grid, const char *region, struct err *err)

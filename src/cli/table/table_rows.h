@@ -20,9 +20,10 @@ struct table_rows {
     size_t start, stop;        /* The first row of `head`, and the row after `tail`. */
 };
 
-/** Return the names that Python has for a table's types. */
+/** Return the names that Python has for a table's types and optimizer. */
 const char *table_id_type_name(const struct table_format *format);
 const char *table_weight_type_name(const struct table_format *format);
+const char *table_optimizer_name(const struct table_format *format);
 
 /** Opens the table in `reader`, or else in `grid`, by the stored name of its region. It has no rows until they are
  *  listed. The caller calls table_rows_close() in any case. Errors: those of mcomp_table_open() or

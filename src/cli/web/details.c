@@ -38,44 +38,45 @@ static void add_range(json_t *list, uint64_t address, const uint8_t *before, con
 struct byte_diff {
     json_t *list;
     uint64_t address; /* The region's address. */
+    uint64_t page, ranges;
 };
 
-/** Implements region_part_visitor: appends the ranges that differ, until the list is full. */
+/** Implements region_part_visitor: appends the ranges that differ, until one is beyond the requested page. */
 static bool add_ranges(void *arg, uint64_t offset, const uint8_t *before, const uint8_t *after, size_t bytes)
 {
-    const struct byte_diff *diff = arg;
-    json_t *list = diff->list;
-    for (size_t i = 0; i < bytes && json_array_size(list) < DETAILS_MAX;) {
+    struct byte_diff *diff = arg;
+    for (size_t i = 0; i < bytes;) {
         while (i < bytes && before[i] == after[i])
             i++;
         size_t first = i, end = i;
         for (; i < bytes && i < end + RANGE_GAP; i++)
             end = before[i] == after[i] ? end : i + 1;
-        if (first < end)
-            add_range(list, diff->address + offset + first, before + first, after + first, end - first);
+        if (first < end && details_is_on_page(diff->ranges++, diff->page))
+            add_range(diff->list, diff->address + offset + first, before + first, after + first, end - first);
     }
-    return json_array_size(list) < DETAILS_MAX;
+    return !details_has_more(diff->ranges, diff->page);
 }
 
 static const struct changed_region *find_region(const struct changed_regions *regions, const char *name)
 {
+    char buffer[MCOMP_REGION_NAME_BYTES];
+    const char *stored = name_encode_if_valid(name, buffer);
     for (size_t i = 0; i < regions->count; i++)
-        if (strcmp(NAME_SHOWN(regions->region[i].name), name) == 0)
+        if (strcmp(regions->region[i].name, stored) == 0)
             return &regions->region[i];
     return NULL;
 }
 
-enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, const char *name, json_t **json,
-                                     struct err *err)
+enum mcomp_status details_diff_bytes(const struct past_state_pair *moments, const struct diff_request *request,
+                                     json_t **json, struct err *err)
 {
-    const struct changed_region *before = find_region(&moments->changes->before, name);
-    const struct changed_region *after = find_region(&moments->changes->after, name);
+    const struct changed_region *before = find_region(&moments->changes->before, request->name);
+    const struct changed_region *after = find_region(&moments->changes->after, request->name);
     if (!before && !after)
         return err_set(err, MCOMP_NOT_FOUND, "there was no such region at either time");
-    struct byte_diff diff = {json_array(), (after ? after : before)->from};
+    struct byte_diff diff = {.list = json_array(), .address = (after ? after : before)->from, .page = request->page};
     enum mcomp_status code = changes_visit_region(moments, before, after, add_ranges, &diff, err);
-    bool is_truncated = json_array_size(diff.list) >= DETAILS_MAX;
-    *json = json_pack("{s:o, s:b}", "places", diff.list, "is_cut", is_truncated);
+    *json = json_pack("{s:o, s:b}", "places", diff.list, "has_more", details_has_more(diff.ranges, diff.page));
     return code;
 }
 
@@ -90,8 +91,9 @@ struct entry_hash {
 struct dict_diff {
     struct entry_hash *item; /* owned; entries of the earlier state, sorted by key hash */
     size_t count, capacity;
-    bool out_of_memory; /* an allocation failed */
-    struct mcomp_dict *before;
+    bool out_of_memory;        /* an allocation failed */
+    struct mcomp_dict *before; /* NULL if the earlier state lacks the dictionary */
+    uint64_t page;
     json_t *changed, *added, *deleted; /* JSON arrays of entries */
     uint64_t changes, additions, deletions, same;
 };
@@ -172,11 +174,11 @@ static int compare_new_entry(void *arg, const struct mcomp_dict_entry *entry)
     if (item)
         item->still_exists = true;
     if (!item) {
-        if (diff->additions++ < DETAILS_MAX)
+        if (details_is_on_page(diff->additions++, diff->page))
             add_entry(diff->added, entry, NULL, &entry->value);
     } else if (item->value == hash_value(&entry->value)) {
         diff->same++;
-    } else if (diff->changes++ < DETAILS_MAX) {
+    } else if (details_is_on_page(diff->changes++, diff->page)) {
         struct mcomp_value before = {0};
         bool is_read =
             mcomp_dict_get(diff->before, entry->key, entry->key_bytes, &before, TIMEOUT_MS, NULL) == MCOMP_OK;
@@ -190,33 +192,35 @@ static int find_deleted_entry(void *arg, const struct mcomp_dict_entry *entry)
 {
     struct dict_diff *diff = arg;
     const struct entry_hash *item = find_entry_hash(diff, entry);
-    if (item && !item->still_exists && diff->deletions++ < DETAILS_MAX)
+    if (item && !item->still_exists && details_is_on_page(diff->deletions++, diff->page))
         add_entry(diff->deleted, entry, &entry->value, NULL);
     return 0;
 }
 
 static enum mcomp_status diff_dicts(struct dict_diff *diff, struct mcomp_dict *after, struct mcomp_error *error)
 {
-    enum mcomp_status code = mcomp_dict_scan(diff->before, 0, record_old_entry, diff, TIMEOUT_MS, error);
+    enum mcomp_status code =
+        diff->before ? mcomp_dict_scan(diff->before, 0, record_old_entry, diff, TIMEOUT_MS, error) : MCOMP_OK;
     if (diff->count > 1)
         qsort(diff->item, diff->count, sizeof *diff->item, compare_keys);
-    if (code == MCOMP_OK)
+    if (code == MCOMP_OK && after)
         code = mcomp_dict_scan(after, 0, compare_new_entry, diff, TIMEOUT_MS, error);
     if (code == MCOMP_OK && diff->same + diff->changes < diff->count)
         code = mcomp_dict_scan(diff->before, 0, find_deleted_entry, diff, TIMEOUT_MS, error);
     return code;
 }
 
-enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const char *name, json_t **json,
-                                    struct err *err)
+enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const struct diff_request *request,
+                                    json_t **json, struct err *err)
 {
-    struct dict_diff diff = {.changed = json_array(), .added = json_array(), .deleted = json_array()};
+    struct dict_diff diff = {
+        .page = request->page, .changed = json_array(), .added = json_array(), .deleted = json_array()};
     struct mcomp_dict *after = NULL;
     struct mcomp_error error;
-    enum mcomp_status code = values_open_dict(moments->from->grid, name, &diff.before, TIMEOUT_MS, &error);
-    if (code == MCOMP_OK)
-        code = values_open_dict(moments->to->grid, name, &after, TIMEOUT_MS, &error);
-    if (code == MCOMP_OK)
+    enum mcomp_status code = values_open_dict(moments->from->grid, request->name, &diff.before, TIMEOUT_MS, &error);
+    if (code == MCOMP_OK || code == MCOMP_NOT_FOUND)
+        code = values_open_dict(moments->to->grid, request->name, &after, TIMEOUT_MS, &error);
+    if (code == MCOMP_OK || (code == MCOMP_NOT_FOUND && diff.before))
         code = diff_dicts(&diff, after, &error);
     mcomp_dict_close(after);
     mcomp_dict_close(diff.before);
@@ -229,7 +233,10 @@ enum mcomp_status details_diff_keys(const struct past_state_pair *moments, const
     json_array_extend(diff.changed, diff.added);
     json_decref(diff.deleted);
     json_decref(diff.added);
-    *json = json_pack("{s:o, s:I, s:I, s:I, s:I}", "entries", diff.changed, "changed", (json_int_t)diff.changes, "new",
-                      (json_int_t)diff.additions, "gone", (json_int_t)diff.deletions, "same", (json_int_t)diff.same);
+    const uint64_t longest = MAX(diff.changes, diff.deletions);
+    const bool has_more = details_has_more(longest, diff.page) || details_has_more(diff.additions, diff.page);
+    *json = json_pack("{s:o, s:b, s:I, s:I, s:I, s:I}", "entries", diff.changed, "has_more", has_more, "changed",
+                      (json_int_t)diff.changes, "new", (json_int_t)diff.additions, "gone", (json_int_t)diff.deletions,
+                      "same", (json_int_t)diff.same);
     return code;
 }

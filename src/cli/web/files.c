@@ -39,6 +39,8 @@ EMBED_FILE(health, "health.js")
 EMBED_FILE(history, "history.js")
 EMBED_FILE(overview, "overview.js")
 EMBED_FILE(rows, "rows.js")
+EMBED_FILE(dialogs, "dialogs.js")
+EMBED_FILE(table_controls, "table_controls.js")
 EMBED_FILE(restore_button, "restore_button.js")
 
 #define ENTRY(name, path, type) {path, type, web_##name##_begin, web_##name##_end}
@@ -72,6 +74,8 @@ static const struct web_file files[] = {
     ENTRY(history, "/history.js", SCRIPT),
     ENTRY(overview, "/overview.js", SCRIPT),
     ENTRY(rows, "/rows.js", SCRIPT),
+    ENTRY(dialogs, "/dialogs.js", SCRIPT),
+    ENTRY(table_controls, "/table_controls.js", SCRIPT),
     ENTRY(restore_button, "/restore_button.js", SCRIPT),
 };
 

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/random.h"
+#include "base/units.h"
 #include "cli/web/contents/array_diff.h"
 #include "cli/web/contents/table_diff.h"
 
@@ -14,8 +15,8 @@
 
 /* ---- comparisons ---- */
 
-typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const char *name, json_t **json,
-                                        struct err *err);
+typedef enum mcomp_status diff_function(const struct past_state_pair *moments, const struct diff_request *request,
+                                        json_t **json, struct err *err);
 
 static const struct {
     const char *path;
@@ -44,15 +45,19 @@ static enum mcomp_status run_diff(struct comparison_cache *comparisons, diff_fun
                                   json_t **json, struct err *err)
 {
     struct past_state *before, *after;
-    const char *name = query_require(query, "name", err);
-    if (!name)
+    const char *page = query_get(query, "page");
+    struct diff_request request = {.name = query_require(query, "name", err),
+                                   .lists_all_rows = query_get(query, "all_rows") != NULL};
+    if (!request.name)
         return err->code;
+    if (page && (units_parse_integer(page, &request.page, err) != MCOMP_OK || request.page > UINT32_MAX))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "page: use a number from 0 on");
     enum mcomp_status code = past_state_acquire(comparisons->moments, from, &before, err);
     if (code != MCOMP_OK)
         return code;
     code = past_state_acquire(comparisons->moments, to, &after, err);
     if (code == MCOMP_OK) {
-        code = diff(&(struct past_state_pair){before, after, changes}, name, json, err);
+        code = diff(&(struct past_state_pair){before, after, changes}, &request, json, err);
         past_state_release(comparisons->moments, after);
     }
     past_state_release(comparisons->moments, before);

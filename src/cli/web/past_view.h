@@ -7,8 +7,8 @@
 #include "cli/web/query.h"
 
 /** Returns true if `path` is a comparison endpoint. All require the parameters `from` and `to`. /api/changes also
- *  accepts `usual`, an earlier state that starts the baseline interval. /api/places, /api/keys and /api/array-changes
- *  require `name`. */
+ *  accepts `usual`, an earlier state that starts the baseline interval. The others require `name`, and accept `page`
+ *  and `all_rows`; see struct diff_request. */
 bool is_comparison_endpoint(const char *path);
 
 /** Handles a comparison request. The caller releases *json. Errors: those of comparison_acquire();

@@ -46,6 +46,19 @@ enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info 
     return err_set(err, error.status, "%s", error.text);
 }
 
+bool regions_learn_name(struct mcomp *grid, const char *name)
+{
+    char stored[MCOMP_REGION_NAME_BYTES], label[NAME_LABEL_BYTES] = {0};
+    struct mcomp_region *region;
+    if (strlen(name) > NAME_LENGTH_MAX || !name_encode(name, stored) || !name_is_hashed(stored) ||
+        mcomp_region_open(grid, stored, &region, TIMEOUT_MS, NULL) != MCOMP_OK)
+        return false;
+    mcomp_region_close(region);
+    memcpy(label, name, strlen(name) + 1);
+    name_learn(label);
+    return true;
+}
+
 /** Prints `prefix`, and then `text` as a JSON string. */
 static void print_string(FILE *out, const char *prefix, const char *text)
 {
@@ -67,6 +80,8 @@ static void print_region(FILE *out, const struct mcomp_region_info *region, cons
     print_string(out, "{\"name\":", NAME_SHOWN(region->name));
     fprintf(out, ",\"address_str\":\"%" PRIu64 "\",\"length_str\":\"%" PRIu64 "\"", region->address, region->bytes);
     fprintf(out, ",\"id\":\"%" PRIu64 "\"", region->id);
+    if (name_is_hashed(region->name) && strcmp(NAME_SHOWN(region->name), region->name) == 0)
+        fputs(",\"is_hashed\":true", out);
     if (region_part_number(region, base_name))
         print_string(out, ",\"part_of\":", NAME_SHOWN(base_name));
     if (access)

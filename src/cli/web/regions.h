@@ -14,9 +14,13 @@
 MUST_CHECK enum mcomp_status regions_list_all(struct mcomp *grid, struct mcomp_region_info **list, size_t *count,
                                               struct err *err);
 
+/** Returns true if `name` is the name of a region that the directory holds only as a hash. NAME_SHOWN() then gives it
+ * in full from now on. */
+bool regions_learn_name(struct mcomp *grid, const char *name);
+
 /** response_cache_get() callback for a grid: returns the members of `mcomp region list` that the page needs, without
- *  those that are null, and with an array's "type_name". For thousands of regions, the command's full output takes
- * seconds. */
+ *  those that are null, with an array's "type_name", and with "is_hashed" if a long name is unknown. For thousands of
+ * regions, the command's full output takes seconds. */
 struct web_response regions_build_response(void *grid);
 
 /** Counts the pages of each region written since the snapshot `since_round`, as {"regions": [{"name": TEXT, "pages":

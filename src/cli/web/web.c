@@ -237,6 +237,8 @@ static enum MHD_Result handle_list(struct web *web, struct MHD_Connection *conne
         value[0] = moment->path;
     else if (moment)
         context.grid_args = moment_args;
+    if (get_parameter(connection, "fresh"))
+        response_cache_invalidate(&web->responses);
     struct web_response response = list_endpoint_run(&context, list, value);
     if (restores && response.code == MHD_HTTP_OK) {
         char event[HISTORY_TEXT_BYTES];
@@ -260,6 +262,25 @@ static enum MHD_Result handle_regions(struct web *web, struct MHD_Connection *co
     if (moment)
         past_state_release(&web->moments, moment);
     return send_json(connection, response);
+}
+
+/** Sends {"found": B}: whether the parameter `name` is the long name of a region. Lists show it in full from then on.
+ */
+static enum MHD_Result handle_long_name(struct web *web, struct MHD_Connection *connection)
+{
+    const char *name = get_parameter(connection, "name");
+    struct past_state *moment;
+    struct err err;
+    if (!name)
+        return send_error(connection, MHD_HTTP_BAD_REQUEST, "name is missing, or is not a string");
+    if (acquire_past_state(web, connection, &moment, &err) != MCOMP_OK)
+        return send_failure(connection, &err);
+    const bool is_found = regions_learn_name(moment ? moment->grid : web->options.grid, name);
+    if (moment)
+        past_state_release(&web->moments, moment);
+    if (is_found)
+        response_cache_invalidate(&web->responses);
+    return send_json(connection, response_from_json(MHD_HTTP_OK, json_pack("{s:b}", "found", is_found)));
 }
 
 static enum MHD_Result handle_rows(struct web *web, struct MHD_Connection *connection)
@@ -405,10 +426,9 @@ typedef enum mcomp_status grid_reader(struct mcomp *grid, const struct web_query
 static const struct {
     const char *path;
     grid_reader *read;
-} readers[] = {{"/api/summary", arrays_get_summary},
-               {"/api/elements", arrays_get_elements},
-               {"/api/parse-bytes", input_parse_bytes},
-               {"/api/parse-time", input_parse_time}};
+} readers[] = {{"/api/summary", arrays_get_summary},    {"/api/elements", arrays_get_elements},
+               {"/api/value", arrays_get_value},        {"/api/table-options", arrays_get_options},
+               {"/api/parse-bytes", input_parse_bytes}, {"/api/parse-time", input_parse_time}};
 
 static enum MHD_Result handle_reader(struct web *web, struct MHD_Connection *connection, grid_reader *read)
 {
@@ -570,6 +590,8 @@ static enum MHD_Result route_api_request(struct web *web, struct MHD_Connection 
         return handle_memory(web, connection, strcmp(path, "/api/map") == 0);
     if (strcmp(path, "/api/regions") == 0)
         return handle_regions(web, connection);
+    if (strcmp(path, "/api/long-name") == 0)
+        return handle_long_name(web, connection);
     if (strcmp(path, "/api/rows") == 0)
         return handle_rows(web, connection);
     if (strcmp(path, "/api/moment") == 0)

@@ -132,8 +132,13 @@ class Arrays(SharedBrowserCase):
         self.press(page, "dict/users")
         self.see(page, "Rows: 1 changed, 1 new, 2 gone; 1,997 the same.")
         self.assertEqual(
-            [(row[0], row[2]) for row in self.cells(page, "What differs")],
-            [('["a"]', "stored"), ('["user, 0003", 5]', "7.0"), ('["user, 0004"]', "–"), ('["user, 0005"]', "–")],
+            [(row[0], row[2]) for row in self.cells(page, "What differs") if row[0].endswith(", 5]")],
+            [
+                ('["a", 5]', weights[0, 5].astype(str)),
+                ('["user, 0003", 5]', "7.0"),
+                ('["user, 0004", 5]', "–"),
+                ('["user, 0005", 5]', "–"),
+            ],
         )
 
     def test_a_comparison_names_elements_and_has_a_link(self):

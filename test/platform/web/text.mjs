@@ -32,7 +32,10 @@ test("numbers with units", () => {
 });
 
 test("traffic is summed over the connections of a program", () => {
-    const connection = (program, written_bytes, read_bytes = 0) => ({program, rate: {written_bytes, read_bytes}});
+    const connection = (program, written_bytes, read_bytes = 0) => ({
+        program,
+        rate: {written_bytes, read_bytes, reads: 0, writes: 1, others: 2},
+    });
     const connections = [
         connection("ticker", 60),
         connection("reader", 0, 900),
@@ -40,6 +43,7 @@ test("traffic is summed over the connections of a program", () => {
     ];
     const order = (by) => sumTraffic(connections, (one) => one.program, by).map((sum) => `${sum.name} ${sum[by]}`);
     assert.deepEqual(order("written"), ["importer 160", "ticker 60", "reader 0"]);
+    assert.equal(order("operations")[0], "importer 24");
     assert.equal(order("read")[0], "reader 900");
     assert.equal(order("traffic")[0], "reader 900");
 });

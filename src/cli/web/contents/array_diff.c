@@ -13,8 +13,9 @@
 
 struct differ {
     struct array before, after;
+    const struct diff_request *request;
     uint64_t row_elements;
-    uint64_t changed, changed_rows, last_row;
+    uint64_t changed, changed_values, changed_rows, last_row;
     uint64_t not_finite; /* number of values that were finite, and no longer are */
     json_t *ranges, *values, *first_not_finite;
     json_t *range; /* borrowed; the range that ends with `last_row`, or NULL if it is not listed */
@@ -34,7 +35,7 @@ static void count_row(struct differ *differ, uint64_t row)
         return;
     if (differ->changed_rows == 0 || row > differ->last_row + 1) {
         const size_t count = json_array_size(differ->ranges);
-        if (count < DETAILS_MAX)
+        if (count < (differ->request->lists_all_rows ? DETAILS_ROWS_MAX : DETAILS_MAX))
             json_array_append_new(differ->ranges, json_pack("[I, I]", (json_int_t)row, (json_int_t)row));
         differ->range = json_array_get(differ->ranges, count);
     }
@@ -47,8 +48,9 @@ static void count_row(struct differ *differ, uint64_t row)
 static json_t *value_json(const struct array *array, const struct array_field *field, uint64_t position,
                           uint64_t number, const uint8_t *before, const uint8_t *after)
 {
+    const uint64_t column = field->column + number;
     char index[ARRAY_INDEX_BYTES];
-    return json_pack("{s:s, s:o, s:o, s:o}", "index",
+    return json_pack("{s:I, s:s, s:o, s:o, s:o}", "column", (json_int_t)column, "index",
                      array_format_index(array->info.shape, array->info.dimensions, position, index), "field",
                      array_value_name_json(field, number), "before", element_json(&field->type, before, TEXT_BYTES_MAX),
                      "after", element_json(&field->type, after, TEXT_BYTES_MAX));
@@ -59,7 +61,7 @@ static bool stops_being_finite(const struct element_type *type, const uint8_t *b
     return element_is_numeric(type) && !isfinite(element_get(type, after)) && isfinite(element_get(type, before));
 }
 
-/** Counts an element whose bytes differ, unless only its padding does, and lists its values while there is space. */
+/** Counts an element whose bytes differ, unless only its padding does, and lists its values that belong on the page. */
 static void add_element(struct differ *differ, uint64_t position, const uint8_t *before, const uint8_t *after)
 {
     const struct array *array = &differ->after;
@@ -70,7 +72,7 @@ static void add_element(struct differ *differ, uint64_t position, const uint8_t 
             if (memcmp(before + offset, after + offset, field->type.bytes) == 0)
                 continue;
             differs = true;
-            if (json_array_size(differ->values) < DETAILS_MAX)
+            if (details_is_on_page(differ->changed_values++, differ->request->page))
                 json_array_append_new(differ->values,
                                       value_json(array, field, position, i, before + offset, after + offset));
             if (stops_being_finite(&field->type, before + offset, after + offset) && differ->not_finite++ == 0)
@@ -132,6 +134,8 @@ static enum mcomp_status add_differences(struct differ *differ, const struct cha
                                            (json_int_t)differ->changed_rows, "ranges", differ->ranges, "values",
                                            differ->values, "not_finite", (json_int_t)differ->not_finite,
                                            "first_not_finite", differ->first_not_finite));
+    json_object_set_new(json, "has_more",
+                        json_boolean(details_has_more(differ->changed_values, differ->request->page)));
     return status;
 }
 
@@ -143,12 +147,13 @@ static enum mcomp_status open_if_present(struct array *array, const struct past_
     return status == MCOMP_NOT_FOUND || status == MCOMP_FAILED_PRECONDITION ? MCOMP_OK : status;
 }
 
-enum mcomp_status array_diff(const struct past_state_pair *moments, const char *name, json_t **json, struct err *err)
+enum mcomp_status array_diff(const struct past_state_pair *moments, const struct diff_request *request, json_t **json,
+                             struct err *err)
 {
-    struct differ differ = {0};
-    enum mcomp_status status = open_if_present(&differ.before, moments->from, name, err);
+    struct differ differ = {.request = request};
+    enum mcomp_status status = open_if_present(&differ.before, moments->from, request->name, err);
     if (status == MCOMP_OK)
-        status = open_if_present(&differ.after, moments->to, name, err);
+        status = open_if_present(&differ.after, moments->to, request->name, err);
     if (status == MCOMP_OK) {
         const bool is_comparable =
             differ.before.fields && differ.after.fields && are_comparable(&differ.before, &differ.after);

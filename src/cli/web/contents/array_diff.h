@@ -11,13 +11,14 @@
  *      "comparable"       false unless both have the same type and the same rows' shape; the others are then absent
  *      "elements"         number of elements that were compared
  *      "changed", "changed_rows"
- *      "ranges"           [[first row, last row]] of the first changed rows
- *      "values"           [{"index": TEXT, "field": TEXT, "before": TEXT, "after": TEXT}] of the first changes
+ *      "ranges"           [[first row, last row]] of the first changed rows, or of all that the request asks for
+ *      "values"           [{"index": TEXT, "field": TEXT, "column": N, "before": TEXT, "after": TEXT}] of the page's
+ *                         changes. "column" is the value's number in its record
  *      "not_finite"       number of values that were finite, and no longer are
  *      "first_not_finite" the first of them, like an item of "values", or null
  *
  *  The caller releases *json. Errors: those of array_open() and array_read(). */
-MUST_CHECK enum mcomp_status array_diff(const struct past_state_pair *moments, const char *name, json_t **json,
-                                        struct err *err);
+MUST_CHECK enum mcomp_status array_diff(const struct past_state_pair *moments, const struct diff_request *request,
+                                        json_t **json, struct err *err);
 
 #endif

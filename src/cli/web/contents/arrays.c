@@ -22,7 +22,7 @@
 #define VALUE_BYTES_MAX 1024u /* bytes of a string that are read */
 #define TEXT_BYTES_MAX 200u
 #define WINDOW_BYTES 8192u
-#define INDEX_BYTES 8192u /* holds any id with escapes */
+#define INDEX_BYTES 1024u
 
 typedef enum mcomp_status array_handler(struct array *array, const struct web_query *query, json_t **json,
                                         struct err *err);
@@ -77,6 +77,66 @@ enum mcomp_status arrays_get_summary(struct mcomp *grid, const struct web_query 
     return handle_array(grid, query, summarize, json, err);
 }
 
+static json_t *table_options_json(const struct table_format *format)
+{
+    return json_pack("{s:i, s:s, s:s, s:s, s:f, s:f, s:[f, f], s:f, s:o, s:b}", "width", (int)format->width, "ids",
+                     table_id_type_name(format), "dtype", table_weight_type_name(format), "optimizer",
+                     table_optimizer_name(format), "lr", format->learning_rate, "eps", format->epsilon, "betas",
+                     format->beta1, format->beta2, "scale", format->scale, "seed",
+                     json_sprintf("%" PRIu64, format->seed), "track_idle", format->track_idle);
+}
+
+/** Implements array_handler. */
+static enum mcomp_status describe_options(struct array *array, const struct web_query *query UNUSED, json_t **json,
+                                          struct err *err)
+{
+    if (!array->table)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "only a table has options");
+    *json = table_options_json(&array->table->format);
+    return MCOMP_OK;
+}
+
+enum mcomp_status arrays_get_options(struct mcomp *grid, const struct web_query *query, json_t **json, struct err *err)
+{
+    return handle_array(grid, query, describe_options, json, err);
+}
+
+/** Returns the field that has a record's value with this number. */
+static const struct array_field *find_field(const struct array *array, uint64_t value)
+{
+    const struct array_field *field = array->field;
+    while (value >= field->column + field->count)
+        field++;
+    return field;
+}
+
+/** Implements array_handler. */
+static enum mcomp_status read_value(struct array *array, const struct web_query *query, json_t **json, struct err *err)
+{
+    const char *text = query_require(query, "number", err);
+    uint64_t number;
+    if (!text)
+        return err->code;
+    if (units_parse_integer(text, &number, err) != MCOMP_OK || number / array->values >= array->elements)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "number: the array has no such value");
+    const struct array_field *field = find_field(array, number % array->values);
+    const uint64_t offset = number / array->values * array->element_bytes +
+                            array_value_offset(field, number % array->values - field->column);
+    uint8_t *value = malloc(field->type.bytes);
+    if (!value)
+        return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory");
+    const enum mcomp_status status = array_read(array, offset, field->type.bytes, value, err);
+    if (status == MCOMP_OK)
+        *json = json_pack("{s:o}", "value", element_json(&field->type, value, SIZE_MAX));
+    free(value);
+    return status;
+}
+
+enum mcomp_status arrays_get_value(struct mcomp *grid, const struct web_query *query, json_t **json, struct err *err)
+{
+    return handle_array(grid, query, read_value, json, err);
+}
+
 /* ---- elements ---- */
 
 /** A page of the table of elements. */
@@ -110,46 +170,38 @@ static void clean_index(const char *text, bool joins_digits, char index[INDEX_BY
     index[used] = '\0';
 }
 
-/** Parses an index. For a table, sets *ids and only the slice of the columns. */
-static enum mcomp_status parse_start(const struct element_page *page, const char *index, struct slice *slices,
-                                     struct id_index *ids, struct err *err)
+/** Returns true if the text is one number with commas between its thousands, such as "199,999". */
+static bool has_grouped_digits(const char *text)
 {
-    const struct array *array = page->array;
-    if (!array->table)
-        return index_parse(index, page->shape, array->info.dimensions + (array->record_text != NULL), slices, err);
-    const enum mcomp_status status = id_index_parse(&array->table->format, index, ids, err);
-    slices[1] = ids->columns;
-    return status;
+    const size_t first = strspn(text, "0123456789");
+    const char *at = text + first;
+    while (*at == ',' && strspn(at + 1, "0123456789") == 3)
+        at += 4;
+    return first >= 1 && first <= 3 && at > text + first && !*at;
 }
 
-/** Lists the ids of a table's page and the first of its neighbours, and sets the slice of the rows from the page on. */
-static enum mcomp_status list_page_ids(struct element_page *page, struct table_id first, struct slice *slice,
-                                       struct err *err)
+/** Parses an array's index. One that NumPy would refuse may have separators in its numbers. */
+static enum mcomp_status parse_index(const struct element_page *page, const char *text, uint32_t dimensions,
+                                     struct slice *slices, struct err *err)
 {
-    struct table_rows *rows = page->array->table;
-    if (table_rows_list(rows, first, PAGE_ROWS + 1, first, PAGE_ROWS, err) != MCOMP_OK)
-        return err->code;
-    array_set_table_rows(page->array, page->shape[0] = rows->count);
-    *slice = (struct slice){rows->start, rows->count - rows->start, 1, false};
-    return slice->count ? MCOMP_OK
-                        : err_set(err, MCOMP_INVALID_ARGUMENT, "no row%s is stored",
-                                  first.bytes ? " with this or a greater id" : "");
+    char index[INDEX_BYTES];
+    clean_index(text, false, index);
+    if (index_parse(index, page->shape, dimensions, slices, err) == MCOMP_OK)
+        return MCOMP_OK;
+    clean_index(text, true, index);
+    if (index_parse(index, page->shape, dimensions, slices, err) == MCOMP_OK)
+        return MCOMP_OK;
+    if (has_grouped_digits(index))
+        (void)err_wrap(err, err->code, "a comma separates axes, so leave it out if %s is one number. Otherwise", index);
+    return err->code;
 }
 
-/** Sets where the page starts. An index that NumPy would refuse may have separators in its numbers. */
-static enum mcomp_status find_start(struct element_page *page, const char *text, struct err *err)
+/** Sets where an array's page starts. */
+static enum mcomp_status find_array_start(struct element_page *page, const char *text, struct err *err)
 {
     const uint32_t dimensions = page->array->info.dimensions + (page->array->record_text != NULL);
     struct slice slices[INDEX_AXES_MAX] = {0};
-    struct id_index ids;
-    char index[INDEX_BYTES];
-    clean_index(text, false, index);
-    if (parse_start(page, index, slices, &ids, err) != MCOMP_OK) {
-        clean_index(text, true, index);
-        if (parse_start(page, index, slices, &ids, err) != MCOMP_OK)
-            return err->code;
-    }
-    if (page->array->table && list_page_ids(page, id_bound_get(&ids.first), slices, err) != MCOMP_OK)
+    if (parse_index(page, text, dimensions, slices, err) != MCOMP_OK)
         return err->code;
     for (uint32_t axis = 0; axis < dimensions; axis++)
         if (slices[axis].count == 0)
@@ -160,17 +212,43 @@ static enum mcomp_status find_start(struct element_page *page, const char *text,
     return MCOMP_OK;
 }
 
+/** Sets where a table's page starts, and lists its ids and the first of its neighbours. Adds "start_id" to `json` and,
+ *  if that id has no row, "next_id". */
+static enum mcomp_status find_table_start(struct element_page *page, const char *text, json_t *json, struct err *err)
+{
+    struct table_rows *rows = page->array->table;
+    struct id_index index;
+    if (id_index_parse(&rows->format, text, &index, err) != MCOMP_OK)
+        return err->code;
+    if (index.columns.count == 0)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "the slice of the columns is empty");
+    const struct table_id first = id_bound_get(&index.first);
+    if (table_rows_list(rows, first, PAGE_ROWS + 1, first, PAGE_ROWS, err) != MCOMP_OK)
+        return err->code;
+    array_set_table_rows(page->array, page->shape[0] = rows->count);
+    page->row = rows->start;
+    page->column = index.columns.start;
+    if (first.bytes)
+        json_object_set_new(json, "start_id", id_json(&rows->format, first));
+    if (rows->head.count && (index.is_range || id_compare(rows->head.ids[0], id_order(&rows->format, first)) == 0))
+        return MCOMP_OK;
+    if (rows->head.count)
+        json_object_set_new(json, "next_id", table_rows_id_json(rows, rows->start));
+    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s",
+                   !index.is_range ? "this id is not stored"
+                   : first.bytes   ? "no row with this or a greater id is stored"
+                                   : "no row is stored");
+}
+
 /** Fills page->shown, and returns the headers. */
 static json_t *choose_columns(struct element_page *page)
 {
     const struct array *array = page->array;
-    const struct array_field *field = array->field;
     json_t *headers = json_array();
     for (uint64_t column = page->column; column < page->shape[page->axes] && page->columns < PAGE_COLUMNS; column++) {
         struct page_column *shown = &page->shown[page->columns++];
+        const struct array_field *field = find_field(array, array->record_text ? column : 0);
         if (array->record_text) {
-            while (column >= field->column + field->count)
-                field++;
             shown->offset = array_value_offset(field, column - field->column);
             json_array_append_new(headers, array_value_name_json(field, column - field->column));
         } else {
@@ -220,6 +298,15 @@ static json_t *read_rows(struct element_page *page)
     return rows;
 }
 
+/** Returns for each of the page's columns whether it holds numbers. */
+static json_t *list_numeric_columns(const struct element_page *page)
+{
+    json_t *list = json_array();
+    for (uint64_t i = 0; i < page->columns; i++)
+        json_array_append_new(list, json_boolean(element_is_numeric(&page->shown[i].type)));
+    return list;
+}
+
 static void add_row_ids(const struct table_rows *table, uint64_t row, json_t *json)
 {
     json_t *ids = json_object();
@@ -233,7 +320,7 @@ static void add_row_ids(const struct table_rows *table, uint64_t row, json_t *js
 static enum mcomp_status list_elements(struct array *array, const struct web_query *query, json_t **json,
                                        struct err *err)
 {
-    const char *index = query_get(query, "index");
+    const char *given = query_get(query, "index"), *index = given ? given : "";
     const bool has_column_axis = !array->record_text && array->info.dimensions > 1;
     struct element_page page = {
         .array = array, .axes = array->info.dimensions - has_column_axis, .failed_node = UINT64_MAX};
@@ -241,15 +328,18 @@ static enum mcomp_status list_elements(struct array *array, const struct web_que
     page.shape[page.axes] = has_column_axis ? page.shape[page.axes] : array->values;
     page.row_bytes = array->element_bytes * (has_column_axis ? page.shape[page.axes] : 1);
     array->timeout_ms = PAGE_TIMEOUT_MS;
-    const enum mcomp_status status = find_start(&page, index ? index : "", &page.failure);
+    *json = json_object();
+    const enum mcomp_status status = array->table ? find_table_start(&page, index, *json, &page.failure)
+                                                  : find_array_start(&page, index, &page.failure);
     json_t *axes = json_array();
     for (uint32_t axis = 0; axis < page.axes; axis++)
         json_array_append_new(axes, json_integer((json_int_t)page.shape[axis]));
-    *json = json_pack("{s:o, s:I}", "axes", axes, "columns", (json_int_t)page.shape[page.axes]);
+    json_object_update_new(*json, json_pack("{s:o, s:I, s:I}", "axes", axes, "columns",
+                                            (json_int_t)page.shape[page.axes], "column", (json_int_t)page.column));
     if (status == MCOMP_OK) {
         json_object_set_new(*json, "row", json_integer((json_int_t)page.row));
-        json_object_set_new(*json, "column", json_integer((json_int_t)page.column));
         json_object_set_new(*json, "headers", choose_columns(&page));
+        json_object_set_new(*json, "numeric", list_numeric_columns(&page));
         json_object_set_new(*json, "rows", read_rows(&page));
         if (array->table)
             add_row_ids(array->table, page.row, *json);

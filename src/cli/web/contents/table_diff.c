@@ -8,7 +8,8 @@
 #include "cli/array/array.h"
 #include "core/structures/siphash.h"
 
-#define COLUMNS_PER_ROW_MAX 8u /* so that the list reaches more than one row */
+#define PAGE_ROWS 50u
+#define ROW_VALUES_MIN 4u /* changed weights that are listed for each row; more if few rows differ */
 #define SLOTS (1u << 20)
 #define PASS_ROWS_MAX (SLOTS / 4 * 3)
 
@@ -31,7 +32,6 @@ struct differ {
     uint64_t indexed;   /* The number of earlier rows in this pass. Those beyond PASS_ROWS_MAX have no slot. */
     uint64_t changed, added, removed, same;
     struct id_heap first; /* The least ids whose rows differ. */
-    json_t *values;
 };
 
 static enum mcomp_status open_side(struct side *side, const struct past_state *moment, const char *region,
@@ -102,20 +102,27 @@ static void count_if_removed(void *arg, struct table_id id, const float *weights
     id_heap_add(&differ->first, id_order(differ->format, id));
 }
 
+/** Like stored_table_visit(). Visits nothing if the state lacks the table. */
+static enum mcomp_status visit_side(struct differ *differ, const struct side *side, struct hash_range range,
+                                    bool needs_weights, table_row_visitor *visit, struct err *err)
+{
+    return side->array.fields ? stored_table_visit(side->array.table->stored, range, needs_weights, visit, differ, err)
+                              : MCOMP_OK;
+}
+
 /** Compares the rows whose ids have their CRC-32 in the range, unless differ->indexed turns out to be too large. */
 static enum mcomp_status compare_range(struct differ *differ, struct hash_range range, struct err *err)
 {
-    const struct stored_table *before = differ->before.array.table->stored, *after = differ->after.array.table->stored;
     const uint64_t matched = differ->same + differ->changed;
     memset(differ->slots, 0, SLOTS * sizeof *differ->slots);
     differ->indexed = 0;
-    enum mcomp_status status = stored_table_visit(before, range, true, index_row, differ, err);
+    enum mcomp_status status = visit_side(differ, &differ->before, range, true, index_row, err);
     if (status != MCOMP_OK || differ->indexed > PASS_ROWS_MAX)
         return status;
-    status = stored_table_visit(after, range, true, match_row, differ, err);
+    status = visit_side(differ, &differ->after, range, true, match_row, err);
     if (status != MCOMP_OK || differ->same + differ->changed - matched == differ->indexed)
         return status;
-    return stored_table_visit(before, range, false, count_if_removed, differ, err);
+    return visit_side(differ, &differ->before, range, false, count_if_removed, err);
 }
 
 static enum mcomp_status count_differences(struct differ *differ, struct err *err)
@@ -134,8 +141,10 @@ static enum mcomp_status count_differences(struct differ *differ, struct err *er
         }
     }
     const uint64_t common = differ->same + differ->changed;
-    array_set_table_rows(&differ->before.array, common + differ->removed);
-    array_set_table_rows(&differ->after.array, common + differ->added);
+    if (differ->before.array.fields)
+        array_set_table_rows(&differ->before.array, common + differ->removed);
+    if (differ->after.array.fields)
+        array_set_table_rows(&differ->after.array, common + differ->added);
     return id_heap_sort(&differ->first, err);
 }
 
@@ -158,70 +167,95 @@ static enum mcomp_status count_rows(struct array *array, struct err *err)
 
 /* ---- describing ---- */
 
-/** Lists the first weights in which the rows of an id differ, or that only one state has its row. */
-static enum mcomp_status list_row(const struct differ *differ, struct table_id id, struct err *err)
+/** Appends the first `limit` weights in which the rows of an id differ to `rows`. */
+static enum mcomp_status list_row(const struct differ *differ, struct table_id id, uint64_t limit, json_t *rows,
+                                  struct err *err)
 {
-    const struct element_type *type = &differ->after.array.field->type;
-    const struct side *sides[] = {&differ->before, &differ->after};
-    const char *state[2];
+    const struct element_type type = element_type_parse("<f4");
+    const struct array *arrays[] = {&differ->before.array, &differ->after.array};
+    bool is_stored[2];
     float weights[2][TABLE_WIDTH_MAX];
     for (size_t i = 0; i < 2; i++) {
-        const enum mcomp_status status = stored_table_get(sides[i]->array.table->stored, id, weights[i], err);
+        const enum mcomp_status status =
+            arrays[i]->fields ? stored_table_get(arrays[i]->table->stored, id, weights[i], err) : MCOMP_NOT_FOUND;
         if (status != MCOMP_OK && status != MCOMP_NOT_FOUND)
             return status;
-        state[i] = status == MCOMP_OK ? "stored" : NULL;
+        is_stored[i] = status == MCOMP_OK;
     }
-    if (!state[0] || !state[1]) {
-        json_array_append_new(differ->values, json_pack("{s:o, s:s?, s:s?}", "id", id_json(differ->format, id),
-                                                        "before", state[0], "after", state[1]));
-        return MCOMP_OK;
-    }
-    for (uint32_t column = 0, listed = 0; column < differ->format->width && listed < COLUMNS_PER_ROW_MAX; column++) {
+    json_t *values = json_array();
+    uint64_t count = 0;
+    for (uint32_t column = 0; column < differ->format->width; column++) {
         const uint8_t *before = (const uint8_t *)&weights[0][column], *after = (const uint8_t *)&weights[1][column];
-        if (memcmp(before, after, sizeof(float)) == 0)
+        if ((is_stored[0] && is_stored[1] && memcmp(before, after, sizeof(float)) == 0) || count++ >= limit)
             continue;
-        json_array_append_new(differ->values,
-                              json_pack("{s:o, s:i, s:o, s:o}", "id", id_json(differ->format, id), "column",
-                                        (int)column, "before", element_json(type, before, SIZE_MAX), "after",
-                                        element_json(type, after, SIZE_MAX)));
-        listed++;
+        json_array_append_new(values, json_pack("{s:i, s:o?, s:o?}", "column", (int)column, "before",
+                                                is_stored[0] ? element_json(&type, before, SIZE_MAX) : NULL, "after",
+                                                is_stored[1] ? element_json(&type, after, SIZE_MAX) : NULL));
     }
+    json_array_append_new(rows, json_pack("{s:o, s:I, s:o}", "id", id_json(differ->format, id), "count",
+                                          (json_int_t)count, "values", values));
     return MCOMP_OK;
 }
 
-static enum mcomp_status describe_differences(struct differ *differ, json_t **json, struct err *err)
+/** Adds "ids" or "rows", and "has_more". */
+static enum mcomp_status list_rows(const struct differ *differ, const struct diff_request *request, json_t *json,
+                                   struct err *err)
 {
-    struct array *before = &differ->before.array, *after = &differ->after.array;
-    const bool is_comparable = before->fields && after->fields &&
-                               array_row_elements(before) == array_row_elements(after) &&
-                               before->table->format.id_type == after->table->format.id_type;
-    differ->format = is_comparable ? &after->table->format : NULL;
-    enum mcomp_status status = is_comparable                         ? count_differences(differ, err)
-                               : count_rows(before, err) == MCOMP_OK ? count_rows(after, err)
-                                                                     : err->code;
-    *json = json_pack("{s:o?, s:o?, s:b}", "before", before->fields ? array_describe(before) : NULL, "after",
-                      after->fields ? array_describe(after) : NULL, "comparable", is_comparable);
-    if (!is_comparable || status != MCOMP_OK)
-        return status;
-    differ->values = json_array();
-    for (size_t i = 0; i < differ->first.count && json_array_size(differ->values) < DETAILS_MAX && status == MCOMP_OK;
-         i++)
-        status = list_row(differ, differ->first.ids[i].id, err);
-    json_object_update_new(*json, json_pack("{s:I, s:I, s:I, s:I, s:o}", "changed", (json_int_t)differ->changed, "new",
-                                            (json_int_t)differ->added, "gone", (json_int_t)differ->removed, "same",
-                                            (json_int_t)differ->same, "values", differ->values));
+    const uint64_t total = differ->changed + differ->added + differ->removed;
+    const uint64_t share = total ? DETAILS_MAX / total : 0, limit = MAX(share, ROW_VALUES_MIN);
+    json_t *list = json_array();
+    enum mcomp_status status = MCOMP_OK;
+    for (size_t i = request->lists_all_rows ? 0 : request->page * PAGE_ROWS;
+         i < differ->first.count && status == MCOMP_OK; i++) {
+        if (request->lists_all_rows)
+            json_array_append_new(list, id_json(differ->format, differ->first.ids[i].id));
+        else
+            status = list_row(differ, differ->first.ids[i].id, limit, list, err);
+    }
+    json_object_set_new(json, request->lists_all_rows ? "ids" : "rows", list);
+    json_object_set_new(json, "has_more", json_boolean(total > differ->first.count));
     return status;
 }
 
-enum mcomp_status table_diff(const struct past_state_pair *moments, const char *name, json_t **json, struct err *err)
+/** Returns the format by which the rows can be compared, or NULL. */
+static const struct table_format *choose_format(const struct array *before, const struct array *after)
+{
+    const struct table_format *a = before->fields ? &before->table->format : NULL,
+                              *b = after->fields ? &after->table->format : NULL;
+    return !a ? b : !b || (a->width == b->width && a->id_type == b->id_type) ? a : NULL;
+}
+
+static enum mcomp_status describe_differences(struct differ *differ, const struct diff_request *request, json_t **json,
+                                              struct err *err)
+{
+    struct array *before = &differ->before.array, *after = &differ->after.array;
+    differ->format = choose_format(before, after);
+    const enum mcomp_status status = differ->format                        ? count_differences(differ, err)
+                                     : count_rows(before, err) == MCOMP_OK ? count_rows(after, err)
+                                                                           : err->code;
+    *json = json_pack("{s:o?, s:o?, s:b}", "before", before->fields ? array_describe(before) : NULL, "after",
+                      after->fields ? array_describe(after) : NULL, "comparable", differ->format != NULL);
+    if (!differ->format || status != MCOMP_OK)
+        return status;
+    json_object_update_new(*json, json_pack("{s:I, s:I, s:I, s:I}", "changed", (json_int_t)differ->changed, "new",
+                                            (json_int_t)differ->added, "gone", (json_int_t)differ->removed, "same",
+                                            (json_int_t)differ->same));
+    return list_rows(differ, request, *json, err);
+}
+
+enum mcomp_status table_diff(const struct past_state_pair *moments, const struct diff_request *request, json_t **json,
+                             struct err *err)
 {
     char stored[MCOMP_REGION_NAME_BYTES];
-    struct differ differ = {.first.limit = DETAILS_MAX};
-    if (!name_encode(name, stored))
+    struct differ differ = {.first.limit =
+                                request->lists_all_rows ? DETAILS_ROWS_MAX : (request->page + 1) * PAGE_ROWS};
+    if (!name_encode(request->name, stored))
         return err_set(err, MCOMP_INVALID_ARGUMENT, "name: " NAME_RULE_TEXT);
+    if (differ.first.limit > DETAILS_ROWS_MAX)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "page: only the first %u rows can be listed", DETAILS_ROWS_MAX);
     enum mcomp_status status = open_side(&differ.before, moments->from, stored, err);
     status = status == MCOMP_OK ? open_side(&differ.after, moments->to, stored, err) : status;
-    status = status == MCOMP_OK ? describe_differences(&differ, json, err) : status;
+    status = status == MCOMP_OK ? describe_differences(&differ, request, json, err) : status;
     close_side(&differ.before);
     close_side(&differ.after);
     id_heap_free(&differ.first);

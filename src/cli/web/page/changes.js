@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Shows the differences between two points in time in the panel: by region, element, id, key or byte range. */
 import {describeArray} from "./array.js";
-import {comparisonParams, grid, fetchJson} from "./grid.js";
+import {comparisonParams, grid, fetchJson, setProblem} from "./grid.js";
 import {valueCell} from "./rows.js";
 import {
     baseName,
     bytes,
-    count,
-    dateTime,
+    el,
+    momentTime,
     exact,
     fillTable,
     hex,
@@ -21,7 +21,9 @@ import {
 const UNUSUAL_SHARE = 0.2,
     UNUSUAL_TIMES = 4,
     UNUSUAL_PAGES = 8,
-    RANGES = 12;
+    DOWNLOAD_ROWS = 1000000; // DETAILS_ROWS_MAX in details.h
+
+/** @typedef {import("./data.js").Navigation} Navigation */
 
 /** The responses for the current comparison. Past data never changes, so they do not expire. */
 const cached = {comparison: "", responses: new Map()};
@@ -36,6 +38,38 @@ async function fetchCached(path, values) {
     const {responses} = cached;
     if (!responses.has(key)) responses.set(key, (await fetchJson(path, values, true)).items);
     return responses.get(key);
+}
+
+/** Fetches the current page of a region's differences, and updates the pager.
+ *  @param {any} parts elements of the panel @param {string} path @param {string} name */
+async function fetchPage(parts, path, name) {
+    const getPage = () => parts.pager.query().pages ?? "0",
+        page = getPage(),
+        response = await fetchCached(path, {...comparisonParams(), name, page});
+    if (page !== getPage()) return fetchPage(parts, path, name); // the user has turned the page meanwhile
+    parts.pager.update(response.has_more ? String(Number(page) + 1) : null);
+    return response;
+}
+
+/** Offers the rows that differ as a JSON list.
+ *  @param {any} parts @param {string} path @param {string} name @param {number} rows their number
+ *  @param {(response: any) => (string | number)[]} list returns each row as JSON */
+function offerRows(parts, path, name, rows, list) {
+    const {download} = parts;
+    download.hidden = rows === 0 || rows > DOWNLOAD_ROWS;
+    setText(download, "Download the list of rows");
+    download.onclick = async () => {
+        download.disabled = true;
+        try {
+            const {items} = await fetchJson(path, {...comparisonParams(), name, all_rows: "1"}, true),
+                href = globalThis.URL.createObjectURL(new globalThis.Blob([`[\n${list(items).join(",\n")}\n]\n`]));
+            el("a", {href, download: "changed-rows.json"}).click();
+            globalThis.URL.revokeObjectURL(href);
+        } catch (error) {
+            setProblem("action", `Download: ${errorText(error)}`);
+        }
+        download.disabled = false;
+    };
 }
 
 /** Formats `part` as a percentage of `all`. @param {number} part @param {number} all */
@@ -96,7 +130,7 @@ export async function fillChanges(parts, open) {
         (/** @type {any} */ a, /** @type {any} */ b) =>
             Number(isUnusual(b)) - Number(isUnusual(a)) || excess(b) - excess(a) || b.bytes - a.bytes,
     );
-    setText(parts.found, `${dateTime(base.ms)} → ${dateTime(moment.ms)}`);
+    setText(parts.found, `${momentTime(base)} → ${momentTime(moment)}`);
     fillTable(
         parts.regions,
         ["Region", ">Bytes", ">Share", ">Before"],
@@ -145,10 +179,10 @@ function bytesText(digits, length) {
  *  @param {string} name
  *  @param {(address: number) => void} show */
 async function fillRanges(parts, name, show) {
-    const {places, is_cut} = await fetchCached("places", {...comparisonParams(), name});
+    const {places} = await fetchPage(parts, "places", name);
     setText(
         parts.found,
-        is_cut ? `the first ${places.length} places` : `${places.length} place${places.length === 1 ? "" : "s"}`,
+        `${places.length} place${places.length === 1 ? "" : "s"}${parts.pager.node.hidden ? "" : " on this page"}`,
     );
     fillTable(
         parts.entries,
@@ -169,17 +203,15 @@ async function fillRanges(parts, name, show) {
     );
 }
 
-/** Says how many entries or rows are in each state. @param {any} counts @param {(n: number) => string} format */
-const describeCounts = (counts, format) =>
-    `${["changed", "new", "gone"].map((what) => `${format(counts[what])} ${what}`).join(", ")}; ${format(counts.same)} the same`;
+/** Says how many entries or rows are in each state. @param {any} counts */
+const describeCounts = (counts) =>
+    `${["changed", "new", "gone"].map((what) => `${exact(counts[what])} ${what}`).join(", ")}; ${exact(counts.same)} the same`;
 
 /** Lists the changed entries of a dictionary. @param {any} parts @param {string} name */
 async function fillKeys(parts, name) {
     const {from, to} = comparisonParams(),
-        {entries, ...counts} = await fetchCached("keys", {from, to, name});
-    const all = counts.changed + counts.new + counts.gone;
-    setText(parts.found, describeCounts(counts, count));
-    setText(parts.remark, all > entries.length ? `These are the first ${entries.length}.` : "");
+        {entries, ...counts} = await fetchPage(parts, "keys", name);
+    setText(parts.found, describeCounts(counts));
     const value = (/** @type {any} */ entry, /** @type {string} */ side, /** @type {string} */ at) => {
         const {id, key, before_type, after_type} = entry,
             type = before_type && after_type && before_type !== after_type ? `${entry[`${side}_type`]}: ` : "";
@@ -203,9 +235,8 @@ async function fillKeys(parts, name) {
 
 /** Names the rows that differ, such as "3, 10–19". @param {number[][]} ranges the first ones @param {number} rows */
 function describeRows(ranges, rows) {
-    const shown = ranges.slice(0, RANGES),
-        more = rows - shown.reduce((sum, [first, last]) => sum + last - first + 1, 0);
-    const list = shown.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
+    const more = rows - ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0);
+    const list = ranges.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
     return `In ${exact(rows)} ${rows === 1 ? "row" : "rows"}: ${list}${more ? `, and ${exact(more)} more` : ""}.`;
 }
 
@@ -218,24 +249,30 @@ const describeNotFinite = ({not_finite, first_not_finite: first}) =>
         ? ` ▲ No longer finite: ${exact(not_finite)}, first ${escapeText(`${first.after} at ${nameValue(first)}`)}.`
         : "";
 
-/** Fills the table of changed values. @param {any} parts @param {string[][]} rows each with an index and two values */
+/** Returns the cells of a changed value. Each version leads to its row at that moment.
+ *  @param {string} label @param {string} index @param {any} value @param {Navigation} navigation */
+function valueCells(label, index, {before, after}, navigation) {
+    const cell = (/** @type {string | null} */ text, /** @type {any} */ moment) =>
+        text === null ? "–" : text && {text: escapeText(text, Infinity), go: () => navigation.openAt(moment, {index})};
+    return [escapeText(label, Infinity), cell(before, grid.base), cell(after, grid.moment)];
+}
+
+/** Fills the table of changed values. @param {any} parts @param {any[][]} rows each with an index and two values */
 function fillValues(parts, rows) {
     fillTable(
         parts.entries,
         rows.length ? ["Index", ">Before", ">After"] : [],
-        rows.map((texts, i) => ({
-            key: String(i),
-            cells: texts.map((text) => ({text: escapeText(text), title: escapeText(text)})),
-        })),
+        rows.map((cells, i) => ({key: `${i} ${cells.length}`, cells})),
     );
 }
 
 /** Lists the changed elements of an array. Returns false if the region is no array at either moment.
- *  @param {any} parts @param {string} name */
-async function fillElements(parts, name) {
-    const {before, after, comparable, elements, changed, changed_rows, ranges, values, ...rest} = await fetchCached(
+ *  @param {any} parts @param {string} name @param {Navigation} navigation */
+async function fillElements(parts, name, navigation) {
+    const {before, after, comparable, elements, changed, changed_rows, ranges, values, ...rest} = await fetchPage(
+        parts,
         "array-changes",
-        {...comparisonParams(), name},
+        name,
     );
     if (!before && !after) return false;
     const [was, is] = [before, after].map((array) =>
@@ -252,63 +289,69 @@ async function fillElements(parts, name) {
         parts.about,
         `${shapes && `${shapes}Only the rows of both are compared. `}${changed ? describeRows(ranges, changed_rows) : ""}${describeNotFinite(rest)}`,
     );
-    const listed = new Set(values.map((/** @type {any} */ value) => value.index)).size;
-    setText(parts.remark, changed > listed ? `These are the first ${listed}.` : "");
+    offerRows(parts, "array-changes", name, changed_rows, (all) =>
+        all.ranges.flatMap((/** @type {number[]} */ [first, last]) =>
+            Array.from({length: last - first + 1}, (_, i) => first + i),
+        ),
+    );
     fillValues(
         parts,
-        values.map((/** @type {any} */ value) => [nameValue(value), value.before, value.after]),
+        values.map((/** @type {any} */ value) => {
+            const index = [value.index, value.field && value.column].filter((part) => part !== "").join(", ");
+            return valueCells(nameValue(value), index, value, navigation);
+        }),
     );
     return true;
 }
 
 /** Lists the changed weights of a table. Returns false if the region is no table at either moment.
- *  @param {any} parts @param {string} name */
-async function fillWeights(parts, name) {
-    const {before, after, comparable, values, ...counts} = await fetchCached("table-changes", {
-        ...comparisonParams(),
-        name,
-    });
+ *  @param {any} parts @param {string} name @param {Navigation} navigation */
+async function fillWeights(parts, name, navigation) {
+    const {before, after, comparable, rows, ...counts} = await fetchPage(parts, "table-changes", name);
     if (!before && !after) return false;
-    if (!comparable) {
-        const [was, is] = [before, after].map((one) =>
+    const [was, is] = [before, after].map((one) =>
             one ? `${describeArray(one.type, one.shape)}, with ids of ${one.ids}` : "no such table",
-        );
-        setText(parts.found, before && after ? "another width or type of ids" : before ? "dropped" : "created");
-        setText(parts.about, `Before: ${was}. After: ${is}.`);
-        return true;
-    }
-    setText(parts.found, "");
-    setText(parts.about, `Rows: ${describeCounts(counts, exact)}.`);
-    setText(
-        parts.remark,
-        `${values.length ? "These are the first changes of the first rows. " : ""}The optimizer's state is not compared.`,
+        ),
+        shapes = comparable && before && after ? "" : `Before: ${was}. After: ${is}. `,
+        {ids} = after ?? before;
+    setText(parts.found, !after ? "dropped" : !before ? "created" : comparable ? "" : "another width or type of ids");
+    setText(parts.about, `${shapes}${comparable ? `Rows: ${describeCounts(counts)}.` : ""}`);
+    if (!comparable) return true;
+    setText(parts.remark, "The optimizer's state is not compared.");
+    offerRows(parts, "table-changes", name, counts.changed + counts.new + counts.gone, (all) =>
+        all.ids.map((/** @type {string} */ id) => formatId(id, ids)),
     );
     fillValues(
         parts,
-        values.map((/** @type {any} */ {id, column, ...value}) => [
-            `[${formatId(id, after.ids)}${column === undefined ? "" : `, ${column}`}]`,
-            value.before ?? "–",
-            value.after ?? "–",
+        rows.flatMap((/** @type {any} */ {id, count, values}) => [
+            ...values.map((/** @type {any} */ value) => {
+                const index = `${formatId(id, ids)}, ${value.column}`;
+                return valueCells(`[${index}]`, index, value, navigation);
+            }),
+            ...(count > values.length
+                ? [[{text: `and ${exact(count - values.length)} more in this row`, span: 3, tone: "muted"}]]
+                : []),
         ]),
     );
     return true;
 }
 
-/** Shows the differences in one region: by element for an array or table, by key if it is a dictionary at both moments, and
- *  else by byte range.
+/** Shows the differences in one region: by element for an array or table, by key for a dictionary, and else by byte
+ *  range.
  *  @param {any} parts
  *  @param {string} name
  *  @param {string | null} dictionary its name
- *  @param {(address: number) => void} show */
-export async function fillRegion(parts, name, dictionary, show) {
+ *  @param {Navigation} navigation */
+export async function fillRegion(parts, name, dictionary, navigation) {
+    const show = navigation.showByte;
     if (dictionary === null) {
-        if (!(await fillElements(parts, name))) await fillRanges(parts, name, show);
+        if (!(await fillElements(parts, name, navigation))) await fillRanges(parts, name, show);
         return;
     }
     try {
-        if (!(await fillWeights(parts, name))) await fillKeys(parts, dictionary);
+        if (!(await fillWeights(parts, name, navigation))) await fillKeys(parts, dictionary);
     } catch (error) {
-        // the dictionary may not have existed at one of the two times
+        // the dictionary may be damaged at one of the two times
         await fillRanges(parts, name, show);
         setText(
             parts.remark,

@@ -4,11 +4,12 @@ import {grid, fetchJson} from "./grid.js";
 import {bytes, count, el, fillTable, heading, plural, setText, table, escapeText} from "./text.js";
 
 const ROWS = 200;
+const ORDERS = /** @type {const} */ (["operations", "traffic", "written", "read"]);
 const COUNTING =
-    "These are the bytes of memory that requests read or changed, also where a node did the arithmetic. " +
+    "Written and read are the bytes of memory that requests read or changed, also where a node did the arithmetic. " +
     "The overview counts bytes on the network instead. Neither counts direct reads of shared memory.";
 
-/** @typedef {"traffic" | "read" | "written"} Order */
+/** @typedef {typeof ORDERS[number]} Order */
 
 /** Returns the label for a connection's user and program. @param {any} connection */
 const programOf = ({user, program}) => `${user ? `${user}, ` : ""}${program ?? "unknown"}`;
@@ -21,12 +22,13 @@ const processOf = ({address, process_id}) =>
  *  @param {(connection: any) => string} nameOf
  *  @param {Order} order */
 export function sumTraffic(connections, nameOf, order) {
-    /** @type {Map<string, {name: string, connections: any[], read: number, written: number, traffic: number}>} */
+    /** @type {Map<string, {name: string, connections: any[], operations: number, read: number, written: number, traffic: number}>} */
     const sums = new Map();
     for (const connection of connections) {
         const name = nameOf(connection),
-            sum = sums.get(name) ?? {name, connections: [], read: 0, written: 0, traffic: 0};
+            sum = sums.get(name) ?? {name, connections: [], operations: 0, read: 0, written: 0, traffic: 0};
         sum.connections.push(connection);
+        sum.operations += connection.rate.reads + connection.rate.writes + connection.rate.others;
         sum.read += connection.rate.read_bytes;
         sum.written += connection.rate.written_bytes;
         sum.traffic = sum.read + sum.written;
@@ -37,20 +39,21 @@ export function sumTraffic(connections, nameOf, order) {
     );
 }
 
-/** Creates the Clients tab. @returns {import("./text.js").View} */
-export function createClientsTab() {
+/** Creates the Clients tab. @param {import("./data.js").Navigation} navigation @returns {import("./text.js").View} */
+export function createClientsTab(navigation) {
     const caption = el("span"),
         programs = table("Programs"),
         more = el("p", {className: "muted small"}),
         expanded = new Set();
     let /** @type {any[] | null} */ connections = null,
-        /** @type {Order} */ order = "traffic";
+        /** @type {Order} */ order = ORDERS.find((one) => one === navigation.state().order) ?? ORDERS[0];
     const cellsOf = (/** @type {ReturnType<typeof sumTraffic>[number]} */ sum) => [
         count(sum.connections.length),
+        `${count(sum.operations)}/s`,
         `${bytes(sum.written)}/s`,
         `${bytes(sum.read)}/s`,
     ];
-    const orders = /** @type {const} */ (["traffic", "written", "read"]).map((value) =>
+    const orders = ORDERS.map((value) =>
         el(
             "button",
             {
@@ -59,6 +62,7 @@ export function createClientsTab() {
                 value,
                 onclick: () => {
                     order = value;
+                    navigation.setState({order});
                     draw();
                 },
             },
@@ -89,12 +93,12 @@ export function createClientsTab() {
             });
         setText(caption, `${plural(sums.length, "program")}, ${plural(connections.length, "connection")}`);
         setText(more, rows.length > ROWS ? `These are the first ${ROWS} rows. mcomp clients prints all.` : "");
-        fillTable(programs, ["Program", ">Connections", ">Written", ">Read"], rows.slice(0, ROWS));
+        fillTable(programs, ["Program", ">Connections", ">Operations", ">Written", ">Read"], rows.slice(0, ROWS));
     };
     return {
         nodes: [
             heading(grid.moment ? "Clients, now" : "Clients", caption),
-            el("div", {className: "seg", role: "radiogroup", ariaLabel: "Order"}, orders),
+            el("div", {className: "seg wraps", role: "radiogroup", ariaLabel: "Order"}, orders),
             programs,
             more,
             el("p", {className: "muted small"}, COUNTING),

@@ -2,15 +2,17 @@
 /** The Data tab: regions and locks, the contents of one region, or what differs between two moments. */
 import {createArrayView, describeArray} from "./array.js";
 import {fillChanges, fillRegion, whileComparing} from "./changes.js";
-import {grid, fetchJson} from "./grid.js";
-import {createLockView, drawLocks} from "./locks.js";
+import {grid, learnName} from "./grid.js";
+import {createLockView, drawLocks, fetchLocks} from "./locks.js";
 import {showRange} from "./map.js";
 import {createRestoreButton} from "./restore_button.js";
-import {createRowsView} from "./rows.js";
+import {createPager, createRowsView} from "./rows.js";
 import {
+    HASHED_NAMES,
+    exact,
+    momentTime,
     bytes,
     clock,
-    count,
     createFilter,
     el,
     fillTable,
@@ -31,13 +33,16 @@ const ORDERS = {
     Size: (a, b) => b.size - a.size,
     Entries: (a, b) => (b.entries || 0) - (a.entries || 0),
 };
-/** The position in the list of regions, which is kept while one of them is open. */
-const listing = {filter: "", order: "Name", page: 0};
+/** @typedef {{filter: string, order: string, page: number}} Listing */
 
 /** @typedef {import("./grid.js").Region} Region @typedef {import("./text.js").View} View */
 /** Callbacks that the panel gives to the tab.
- *  @typedef {{select: (name: string | null) => void, refreshRegions: () => void, arrayState: () => {index: string, field: number},
- *  setArrayState: (state: {index?: string, field?: number}, is_typing: boolean) => void,
+ *  `state` returns what the user has chosen in the open view, and `setState` changes it. `select` opens a region, or
+ *  the list for null. `openAt` shows the open region as it was at a moment.
+ *  @typedef {Record<string, string>} ViewState
+ *  @typedef {{select: (name: string | null, state?: ViewState) => void, refreshRegions: () => void,
+ *  openAt: (moment: import("./grid.js").Moment, state: ViewState) => void, state: () => ViewState,
+ *  setState: (values: ViewState, is_typing?: boolean) => void,
  *  showByte: (address: number) => void, reload: () => void,
  *  showOnMap: (from: number, end: number) => void}} Navigation */
 
@@ -62,6 +67,14 @@ function extentOf(region) {
     const parts = partsOf(region),
         size = bytes(totalBytes(region));
     return parts.length > 1 ? `${size} in ${parts.length} parts` : `${size} at ${hex(region.at, grid.digits)}`;
+}
+
+/** Returns the exact number of a structure's entries with a comma after it, or "" if it is unknown.
+ *  @param {Region} region */
+function describeEntries(region) {
+    const entries = partsOf(region).reduce((sum, part) => sum + Number(part.structure?.entries), 0),
+        [one, many] = region.structure?.kind === "table" ? ["row", "rows"] : ["entry", "entries"];
+    return Number.isNaN(entries) ? "" : `${exact(entries)} ${entries === 1 ? one : many}, `;
 }
 
 /** Describes what a region holds. @param {Region} region */
@@ -139,15 +152,20 @@ function regionCells({region, size, entries, parts}, is_lock, navigation) {
         {text: name, title: name, go},
         `${is_lock ? "lock" : kindOf(region, parts)}${region.is_read_only ? ", read-only" : ""}`,
         [...nodes].sort((a, b) => a - b).join(", "),
-        !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : count(entries),
-        bytes(size),
+        !structureOf(region) ? "" : Number.isNaN(entries) ? "?" : exact(entries),
+        {text: bytes(size), title: `${exact(size)} bytes`},
     ];
 }
 
-/** Creates the controls that filter, sort and page the list of regions. @param {() => void} draw */
-function createListControls(draw) {
-    const change = (/** @type {Partial<typeof listing>} */ values) => {
-        Object.assign(listing, {page: 0}, values);
+/** Creates the controls that filter, sort and page the list of regions.
+ *  @param {Listing} listing @param {Navigation} navigation @param {() => void} draw */
+function createListControls(listing, navigation, draw) {
+    const change = (/** @type {Partial<Listing>} */ values) => {
+        const {filter, order, page} = Object.assign(listing, {page: 0}, values);
+        navigation.setState(
+            {filter, order: order === "Name" ? "" : order, page: page ? String(page) : ""},
+            "filter" in values,
+        );
         draw();
     };
     const hint = "Filter by name",
@@ -160,6 +178,7 @@ function createListControls(draw) {
             value: listing.filter,
         });
     search.oninput = () => change({filter: search.value});
+    search.onchange = () => void learnName(search.value);
     const orders = Object.keys(ORDERS).map((order) =>
         el("button", {type: "button", role: "radio", onclick: () => change({order})}, order),
     );
@@ -187,6 +206,8 @@ function createListControls(draw) {
 
 /** Creates the list of all regions and locks. @param {Navigation} navigation @returns {View} */
 function createRegionList(navigation) {
+    const {filter = "", order, page} = navigation.state(),
+        listing = {filter, order: Object.hasOwn(ORDERS, order) ? order : "Name", page: parseInt(page, 10) || 0};
     let /** @type {any[]} */ locks = [],
         sorted = {of: /** @type {Region[]} */ ([]), order: "", rows: /** @type {Row[]} */ ([])};
     const caption = el("span"),
@@ -199,8 +220,8 @@ function createRegionList(navigation) {
             heading("Locks", held),
             el("div", {className: "locks"}, locks_table),
         ),
-        quota = el("p", {className: "muted small"}),
-        controls = createListControls(draw);
+        remark = el("p", {className: "muted small"}),
+        controls = createListControls(listing, navigation, draw);
     function draw() {
         if (sorted.of !== grid.regions || sorted.order !== listing.order)
             sorted = {of: grid.regions, order: listing.order, rows: listRegions().sort(ORDERS[listing.order])};
@@ -208,12 +229,15 @@ function createRegionList(navigation) {
             found = sorted.rows.filter(({region}) => matches(region)),
             pages = Math.ceil(found.length / ROWS),
             lock_names = new Set(locks.map((lock) => lock.name));
-        listing.page = Math.max(0, Math.min(listing.page, pages - 1));
+        if (grid.regions_ms) listing.page = Math.max(0, Math.min(listing.page, pages - 1));
         const first = listing.page * ROWS,
             rows = found.slice(first, first + ROWS),
             range = rows.length ? `${first + 1}–${first + rows.length} of ${found.length}` : "none";
         controls.update(pages);
-        setText(quota, describeQuota());
+        setText(
+            remark,
+            `${describeQuota()} ${grid.regions.some((region) => region.is_hashed) ? HASHED_NAMES : ""}`.trim(),
+        );
         setText(
             caption,
             grid.regions_ms
@@ -235,14 +259,14 @@ function createRegionList(navigation) {
         drawLocks(locks_table, locks.filter(matches), (name) => openRegion(name, navigation));
     }
     return {
-        nodes: [controls.node, locks_box, heading("Structures and regions", caption), quota, regions],
+        nodes: [controls.node, locks_box, heading("Structures and regions", caption), remark, regions],
         draw,
         problem: () =>
             grid.regions_problem &&
             `${grid.regions_problem}${grid.regions_ms ? ` Shown is what was known at ${clock(grid.regions_ms)}.` : ""}`,
         load: async () => {
             if (grid.moment) return "";
-            const {items, warning} = await fetchJson("locks", {}, true);
+            const {items, warning} = await fetchLocks();
             locks = items;
             return warning && `Some locks may be missing: ${warning}`;
         },
@@ -280,7 +304,7 @@ function createRegionView(name, navigation) {
     const caption = el("span"),
         place = el("p", {className: "muted small"}),
         region = findRegion(name),
-        structure = structureOf(region ?? {name, type: null}),
+        structure = region && structureOf(region),
         lock = region && !structure && !region.type ? createLockView(name) : null;
     const first = findTable(name);
     const /** @type {import("./summary.js").Source | "" | null | undefined} */ source = first
@@ -289,7 +313,7 @@ function createRegionView(name, navigation) {
     const contents = source
         ? createArrayView(source, navigation)
         : structure
-          ? createRowsView(structure, structureName(name), caption, navigation.reload)
+          ? createRowsView(structure, structureName(name), caption, navigation)
           : lock;
     // look the region up again: it may have been dropped or moved since
     const draw = () => {
@@ -304,7 +328,11 @@ function createRegionView(name, navigation) {
             : lock?.isLock() && "lock";
         setText(
             place,
-            current ? `${kind || kindOf(current)}, ${extentOf(current)}${advice}` : grid.regions_ms ? absent : "",
+            current
+                ? `${kind || kindOf(current)}, ${describeEntries(current)}${extentOf(current)}${advice}`
+                : grid.regions_ms
+                  ? absent
+                  : "",
         );
     };
     const actions = backButton("‹ All regions", navigation),
@@ -323,14 +351,33 @@ function createRegionView(name, navigation) {
         ],
         draw,
         load: contents?.load,
-        isOutdated: () =>
-            structure
-                ? Boolean(findRegion(name)?.structure) && !findTable(name) !== !first
-                : findRegion(name)?.id !== region?.id,
+        isOutdated: () => {
+            const current = findRegion(name);
+            return current?.id !== region?.id || (Boolean(current?.structure) && !findTable(name) !== !first);
+        },
     };
 }
 
 /* ---- comparison ---- */
+
+/** Creates the buttons that leave a comparison, and show the open region at one of its moments.
+ *  @param {string} name @param {Navigation} navigation */
+function createMomentLinks(name, navigation) {
+    const buttons = [grid.base, grid.moment].map(
+        (moment, i) =>
+            moment &&
+            el(
+                "button",
+                {type: "button", className: "do", onclick: () => navigation.openAt(moment, {})},
+                `Open ${"AB"[i]}, ${momentTime(moment)}`,
+            ),
+    );
+    const draw = () => {
+        buttons[0].hidden = !grid.base_names?.includes(name);
+        buttons[1].hidden = !findRegion(name);
+    };
+    return {buttons, draw};
+}
 
 /** Creates the view of the differences between two points in time.
  *  @param {string | null} name of a region
@@ -341,21 +388,28 @@ function createComparison(name, navigation) {
         found: el("span"),
         about: el("p", {className: "about"}),
         regions: table("Changed regions"),
+        download: el("button", {type: "button", className: "do", hidden: true}),
+        pager: createPager(navigation, "pages"),
         entries: table("What differs"),
         remark: el("p", {className: "muted small", role: "status"}),
     };
     if (name !== null) {
-        const dictionary = structureOf({name, type: null}) === "dict" ? structureName(name) : null;
+        const dictionary = structureOf({name, type: null}) === "dict" ? structureName(name) : null,
+            actions = backButton("‹ All changes", navigation),
+            links = createMomentLinks(name, navigation);
+        actions.append(...links.buttons, parts.download);
         return {
+            draw: links.draw,
             nodes: [
-                backButton("‹ All changes", navigation),
-                heading(escapeText(name), parts.found),
+                actions,
+                heading(escapeText(name, Infinity), parts.found),
                 parts.about,
+                parts.pager.node,
                 parts.entries,
                 parts.remark,
                 createRestoreButton(name),
             ],
-            load: () => whileComparing(parts, () => fillRegion(parts, name, dictionary, navigation.showByte)),
+            load: () => whileComparing(parts, () => fillRegion(parts, name, dictionary, navigation)),
         };
     }
     return {

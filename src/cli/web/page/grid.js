@@ -5,6 +5,7 @@ import {dateTime, errorText} from "./text.js";
 const MAX_SAMPLES = 300,
     LIVE_MS = 10000,
     RETRY_MS = 2000;
+const HASHED_NAME_BYTES = 39; // shorter names are never hashed
 const STALE_MOMENT_MS = 3000; // warn if a moment's data is this much older than the requested time
 const tokenKey = () => `token ${location.pathname}`; // a proxy may offer several grids under different paths
 
@@ -74,10 +75,10 @@ export const fetchBinary = async (path, values) => new Uint8Array(await (await r
 
 /** @typedef {{name: string, id: string, at: number, end: number, bytes: number, structure: any, type: string | null, shape: any,
  *  part_of: string | null,
- *             is_read_only?: boolean}} Region */
+ *             is_read_only?: boolean, is_hashed?: boolean}} Region */
 /** A snapshot, or a point in time that the journals cover (`round` is then 0). `bytes` is the size of the snapshot
  *  file.
- *  @typedef {{file: string, round: number, ms: number, bytes?: number, labels?: string[]}} Moment */
+ *  @typedef {{file: string, round: number, ms: number, bytes?: number, labels?: string[], is_abandoned?: boolean}} Moment */
 
 /** The page's current knowledge of the grid, and the selected moments. */
 export const grid = {
@@ -224,12 +225,29 @@ export async function loadRegions() {
                 shape: region.shape,
                 part_of: region.part_of ?? null,
                 is_read_only: region.access === "read-only",
+                is_hashed: region.is_hashed,
             };
         });
     }
     Object.assign(grid, {regions_problem: problem, is_moment_missing: is_missing});
     setProblem("moment", is_missing ? problem : warning);
     notify("regions");
+}
+
+/** The grid keeps only a hash of the long name of an array or plain region. If `name` is one, this has it listed in full
+ *  from now on. A failure is left to the next listing of the regions to report.
+ *  @param {string} name */
+export async function learnName(name) {
+    if (new globalThis.TextEncoder().encode(name).length < HASHED_NAME_BYTES) return;
+    if (grid.regions.some((region) => region.name === name)) return;
+    const ask = (/** @type {Moment | null} */ moment) =>
+        fetchJson("long-name", {name, ...(moment && {at: moment.file})}, true).then(
+            ({items}) => items.found,
+            () => false,
+        );
+    if (!(await ask(grid.moment)) && !(grid.base && (await ask(grid.base)))) return;
+    grid.base_names = null;
+    await loadRegions();
 }
 
 /** Sets a source's message in the banner. @param {string} source @param {string} problem empty to clear the message */

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 /** Keeps the view in the address bar, so that reloading, Back and shared links work. The token is never part of it. */
-import {grid, listen, setProblem} from "./grid.js";
+import {grid, learnName, listen, setProblem} from "./grid.js";
 import {showRange} from "./map.js";
-import {panelCallbacks, rebuildPanel, shown} from "./panel.js";
+import {navigation, panelCallbacks, rebuildPanel, resetState, shown} from "./panel.js";
 import {errorText, hex} from "./text.js";
 import {findMoment, showMoments} from "./time.js";
+
+const COMMON_KEYS = ["tab", "region", "address", "from", "at"]; // all others belong to the open view
 
 let restoring = 0; // number of calls of restore() in progress
 let link_problem = ""; // the last message about a link whose moment could not be shown
@@ -15,13 +17,12 @@ function clearLinkProblem() {
 }
 
 function encodeView() {
-    const {tab, region, index, field, address} = shown,
+    const {tab, region, address} = shown,
         in_region = tab === "data" && region !== null;
     const values = {
         tab: tab === "overview" ? "" : tab,
         region: in_region ? region : "",
-        index: in_region ? index : "",
-        field: in_region && field ? String(field) : "",
+        ...navigation.state(),
         address: tab === "bytes" ? hex(address, grid.digits) : "",
         from: grid.base?.file ?? "",
         at: grid.moment?.file ?? "",
@@ -65,11 +66,11 @@ async function restore() {
         Object.assign(shown, {
             tab: values.get("tab") ?? "overview",
             region: values.get("region"),
-            index: values.get("index") ?? "",
-            field: Math.max(0, parseInt(values.get("field") ?? "", 10) || 0),
             address: is_valid ? address : 0,
         });
+        resetState(Object.fromEntries([...values].filter(([key]) => !COMMON_KEYS.includes(key))));
         rebuildPanel();
+        void learnName(shown.region ?? "");
         if (is_valid && address) showRange(address - (address % 256), address - (address % 256) + 256);
     }
     restoring--;

@@ -4,7 +4,25 @@ import {fetchJson, grid} from "./grid.js";
 import {count, el, escapeText, fillTable, formatSeconds, setText, table} from "./text.js";
 
 /** @param {any} client */
-const nameOf = ({name, user}) => escapeText([name || "(unnamed)", user].filter(Boolean).join(", "), 100);
+const nameOf = ({name, user, program}) =>
+    escapeText([name || "(unnamed)", program && `pid of ${program}`, user].filter(Boolean).join(", "), 200);
+
+/** Fetches the locks. A holder or waiter with the default name, "HOST PID", gets the name of its program, if all
+ *  connections with that process ID agree on it. */
+export async function fetchLocks() {
+    const response = await fetchJson("locks", {}, true),
+        pidOf = (/** @type {any} */ {name}) => /^\S+ (\d+)$/.exec(name)?.[1],
+        clients = response.items.flatMap((/** @type {any} */ lock) => [...lock.holders, ...lock.waiters]).filter(pidOf);
+    // the connections are hidden from a user without the right to monitor
+    const connections = clients.length ? await fetchJson("clients", {}, true).catch(() => null) : null;
+    const programs = new Map();
+    for (const {process_id, program} of connections && !connections.warning ? connections.items : []) {
+        const pid = String(process_id);
+        programs.set(pid, programs.has(pid) && programs.get(pid) !== program ? null : program);
+    }
+    for (const client of clients) client.program = programs.get(pidOf(client));
+    return response;
+}
 
 /** Names the first of `total` clients. @param {any[]} clients @param {number} total */
 const clientsCell = (clients, total) => ({
@@ -43,7 +61,7 @@ export function createLockView(name) {
     let /** @type {boolean | undefined} */ is_lock = grid.moment ? false : undefined;
     const load = async () => {
         if (grid.moment) return "";
-        const {items, warning} = await fetchJson("locks", {}, true),
+        const {items, warning} = await fetchLocks(),
             lock = items.find((/** @type {any} */ one) => one.name === name);
         const {holders, waiters, total, waiting} = lock ?? {holders: [], waiters: [], total: 0, waiting: 0};
         const rows = [

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The top of the Overview tab: tiles for machines, memory and the last snapshot, and the table of machines. */
 import {grid, isLive, now} from "./grid.js";
-import {bytes, dateTime, el, escapeText, fillTable, formatSeconds, setShare, setText} from "./text.js";
+import {bytes, el, escapeText, fillTable, formatSeconds, momentTime, setShare, setText} from "./text.js";
 import {snapshots} from "./time.js";
 
 const NEARLY_FULL = 0.8,
@@ -53,7 +53,9 @@ function describeSnapshot() {
     if (!newest && (!snapshots.is_known || snapshots.problem)) return null;
     const text = newest ? `${formatSeconds((now() - newest.ms) / 1000)} ago` : "none yet";
     if (error) return {text, tone: "hint", note: `The last attempt failed: ${escapeText(error, 1000)}`};
-    return {text, note: newest && `${dateTime(newest.ms)}, ${bytes(newest.bytes ?? 0)}`};
+    if (newest?.is_abandoned)
+        return {text: "abandoned", tone: "hint", note: "Its data was replaced by a restore or reset: take a new one"};
+    return {text, note: newest && `${momentTime(newest)}, ${bytes(newest.bytes ?? 0)}`};
 }
 
 /** @param {string} label @param {() => Figure | null} describe returns null if the figure is unknown */

@@ -36,7 +36,7 @@ import {
     zoom,
 } from "./map.js";
 import {pollSoon, colouredBy, pollMemory, memory} from "./memory.js";
-import {drawPanel, initPanel, openTab, rebuildPanel, shown} from "./panel.js";
+import {drawPanel, initPanel, navigation, openTab, rebuildPanel, shown} from "./panel.js";
 import {goToAddress, initSearch, suggestNames} from "./search.js";
 import {$, bytes, dateTime, el, hex, errorText, setText, swatch, escapeText} from "./text.js";
 import {drawActions, initSnapshots} from "./snapshots.js";
@@ -378,8 +378,7 @@ async function main() {
     initTimeline();
     initSnapshots();
     timelineCallbacks.compared = () => {
-        shown.region = null;
-        openTab("data");
+        navigation.select(null);
     };
     $("map").addEventListener("keydown", onKey);
     document.addEventListener("keydown", (event) => {

@@ -4,11 +4,13 @@
 import {createBytesTab} from "./bytes.js";
 import {createClientsTab} from "./clients.js";
 import {createDataTab} from "./data.js";
+import {closeDialogs} from "./dialogs.js";
 import {grid, loadRegions, now, sleep, whenVisible} from "./grid.js";
 import {showRange} from "./map.js";
 import {pollSoon, memory} from "./memory.js";
 import {createOverviewTab} from "./overview.js";
 import {$, PAGE, clock, el, errorText, setText, escapeText} from "./text.js";
+import {goToMoment} from "./time.js";
 
 const RELOAD_MS = 2000,
     TYPING_MS = 120,
@@ -20,10 +22,21 @@ const RELOAD_MS = 2000,
 export const shown = {
     tab: "overview",
     /** @type {string | null} the name of the region that is open in the Data tab */ region: null,
-    /** Where that array's table of elements starts, as typed. */ index: "",
-    /** The number of that array's field whose summary is shown. */ field: 0,
     /** The address shown in the Map tab. */ address: 0,
 };
+
+/** What the user has chosen in each view, such as a filter, an index or a page. The open view's state is part of the
+ *  address, so its keys must differ from those of location.js. An empty value stands for the default.
+ *  @type {Map<string, Record<string, string>>} */
+const states = new Map();
+
+/** Returns the key in `states` of the open view. All regions share one. */
+const viewName = () => (shown.tab === "data" && shown.region !== null ? "region" : shown.tab);
+
+/** Replaces the state of the view that `shown` selects. @param {Record<string, string>} state */
+export function resetState(state) {
+    states.set(viewName(), state);
+}
 
 /** `changed` is called when `shown` may have changed. Its argument is true while the user types.
  *  @type {{changed: (is_typing?: boolean) => void}} */
@@ -31,13 +44,18 @@ export const panelCallbacks = {changed: () => {}};
 
 /** @type {import("./data.js").Navigation} */
 export const navigation = {
-    select: (region) => {
-        Object.assign(shown, {region, index: "", field: 0});
+    select: (region, state = {}) => {
+        Object.assign(shown, {tab: "data", region});
+        states.set("region", state);
         rebuildPanel();
     },
-    arrayState: () => shown,
-    setArrayState: (state, is_typing) => {
-        Object.assign(shown, state);
+    openAt: (moment, state) => {
+        resetState(state);
+        goToMoment(moment);
+    },
+    state: () => states.get(viewName()) ?? {},
+    setState: (values, is_typing) => {
+        resetState({...navigation.state(), ...values});
         panelCallbacks.changed(is_typing);
     },
     refreshRegions: () => {
@@ -63,7 +81,7 @@ const TABS = {
     overview: {label: "Overview", create: () => createOverviewTab(navigation)},
     data: {label: "Data", create: () => createDataTab(shown.region, navigation)},
     bytes: {label: "Map", create: () => createBytesTab(shown.address)},
-    clients: {label: "Clients", create: createClientsTab},
+    clients: {label: "Clients", create: () => createClientsTab(navigation)},
 };
 
 /** Creates the state of an open tab. `loaded_ms` is the time of its last successful load, and `loading_ms` the start of
@@ -118,6 +136,7 @@ async function reload() {
 export function rebuildPanel() {
     const body = $("body");
     if (!Object.hasOwn(TABS, shown.tab)) shown.tab = "overview";
+    closeDialogs(); // their results would go to the view that is being replaced
     panelCallbacks.changed();
     current = createTabState(TABS[shown.tab].create());
     body.replaceChildren(current.notice, ...current.view.nodes.filter(Boolean));

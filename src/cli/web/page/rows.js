@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The contents of a dictionary, a job queue or an event log, page by page. */
+import {confirmChange, showValue, textBlock} from "./dialogs.js";
 import {post, grid, fetchJson, momentParams, now, setProblem} from "./grid.js";
 import {
     READ_ONLY,
@@ -40,63 +41,23 @@ const STALE_MS = 3000;
 const SETTLE_MS = 1000;
 const LONG_KEY = 24; // a key with more characters may be cut off
 
-/** Escapes text for a <pre> element, keeping its line breaks. @param {string} text */
-const escapeLines = (text) =>
-    text
-        .split("\n")
-        .map((line) => escapeText(line, Infinity))
-        .join("\n");
+/** @typedef {import("./data.js").Navigation} Navigation */
 
 /** Describes when and why a job failed. @param {any} job */
 const failureText = (job) =>
     `${job.failed_at_ms ? dateTime(job.failed_at_ms) : "time unknown"}: ${job.error || "no error was recorded"}`;
 
-/** Fetches a complete value, and shows it in a dialog.
- *  @param {string} title
- *  @param {Record<string, string>} query selects one row */
-async function showValue(title, query) {
-    const text = el("pre", {tabIndex: 0}, "…");
-    const dialog = el(
-        "dialog",
-        {
-            className: "large",
-            ariaLabel: "Value",
-            onclose: () => {
-                dialog.remove();
-            },
-        },
-        el("h2", {}, title),
-        text,
-        el(
-            "div",
-            {className: "answers"},
-            el(
-                "button",
-                {
-                    type: "button",
-                    className: "do",
-                    autofocus: true,
-                    onclick: () => {
-                        dialog.close();
-                    },
-                },
-                "Close",
-            ),
-        ),
-    );
-    document.body.append(dialog);
-    dialog.showModal();
-    try {
-        const [row] = (await fetchJson("rows", query, true)).items.rows;
-        if (!row) throw new Error("It is no longer there.");
-        if ("key" in row) setText(dialog.firstChild, escapeText(row.key, Infinity));
-        setText(text, escapeLines(row.value));
-        if (row.job_key) text.after(el("h3", {}, "Key"), el("pre", {}, escapeText(row.job_key, Infinity)));
-        if (row.state === "failed")
-            text.after(el("h3", {}, "Failure"), el("pre", {tabIndex: 0}, escapeLines(failureText(row))));
-    } catch (error) {
-        text.replaceWith(el("p", {className: "notice", role: "alert"}, `▲ ${errorText(error)}`));
-    }
+/** Fetches a complete value, and returns the contents of its dialog.
+ *  @param {Record<string, string>} query selects one row @param {any} heading of the dialog */
+async function loadValue(query, heading) {
+    const [row] = (await fetchJson("rows", query, true)).items.rows;
+    if (!row) throw new Error("It is no longer there.");
+    if ("key" in row) setText(heading, escapeText(row.key, Infinity));
+    return [
+        textBlock(row.value),
+        ...(row.state === "failed" ? [el("h3", {}, "Failure"), textBlock(failureText(row))] : []),
+        ...(row.job_key ? [el("h3", {}, "Key"), el("pre", {}, escapeText(row.job_key, Infinity))] : []),
+    ];
 }
 
 /** Returns a table cell that previews a value, and opens the complete value when clicked.
@@ -106,83 +67,42 @@ async function showValue(title, query) {
 export const valueCell = (preview, title, query) => ({
     text: escapeText(preview, 310),
     expand: () => {
-        void showValue(title, query);
+        showValue(title, (heading) => loadValue(query, heading));
     },
 });
 
-/** Asks for confirmation, then calls `act`.
- *  @param {string} question
- *  @param {string} effect
- *  @param {string} label of the button
- *  @param {() => void} act */
-function confirmChange(question, effect, label, act) {
-    const dialog = el(
-        "dialog",
-        {
-            ariaLabel: label,
-            onclose: () => {
-                dialog.remove();
-            },
-        },
-        el("h2", {}, question),
-        el("p", {}, effect),
-        el(
-            "div",
-            {className: "answers"},
-            el(
-                "button",
-                {
-                    type: "button",
-                    className: "do",
-                    autofocus: true,
-                    onclick: () => {
-                        dialog.close();
-                    },
-                },
-                "Cancel",
-            ),
-            el(
-                "button",
-                {
-                    type: "button",
-                    className: "do danger",
-                    onclick: () => {
-                        dialog.close();
-                        act();
-                    },
-                },
-                label,
-            ),
-        ),
-    );
-    document.body.append(dialog);
-    dialog.showModal();
-}
-
-/** Creates the buttons for the previous and next page. @param {() => void} reload @param {string[]} labels */
-function createPager(reload, labels) {
-    /** @type {string[]} cursors of the pages from the second to the current one */
-    const cursors = [];
+/** Creates the buttons for the previous and next page.
+ *  @param {Navigation} navigation
+ *  @param {string} key of the view's state that has the cursors of the pages from the second to the current one
+ *  @param {string[]} [labels] */
+export function createPager(navigation, key, labels = ["‹ Previous", "Next ›"]) {
+    const cursors = navigation.state()[key]?.split(" ").filter(Boolean) ?? [];
     let /** @type {string | null} */ next = null;
     const turn = (/** @type {() => void} */ step) => () => {
         step();
         next = null;
-        reload();
+        navigation.setState({[key]: cursors.join(" ")});
+        navigation.reload();
     };
-    const back = el("button", {type: "button", className: "do", onclick: turn(() => cursors.pop())}, labels[0]),
+    const back = el(
+            "button",
+            {type: "button", className: "do", disabled: true, onclick: turn(() => cursors.pop())},
+            labels[0],
+        ),
         number = el("span", {className: "muted"});
     const forward = el(
         "button",
-        {type: "button", className: "do", onclick: turn(() => next && cursors.push(next))},
+        {type: "button", className: "do", disabled: true, onclick: turn(() => next && cursors.push(next))},
         labels[1],
     );
     const node = el("div", {className: "pager", hidden: true}, back, number, forward);
     return {
         node,
         /** @returns {Record<string, string>} */
-        query: () => (cursors.length ? {cursor: cursors[cursors.length - 1]} : {}),
+        query: () => (cursors.length ? {[key]: cursors[cursors.length - 1]} : {}),
         reset: () => {
             cursors.length = 0;
+            navigation.setState({[key]: ""}, true);
         },
         update: (/** @type {string | null} */ cursor) => {
             next = cursor;
@@ -197,7 +117,7 @@ function createPager(reload, labels) {
 /** The part of a listing that depends on the kind of structure. `filter` returns extra query parameters. `draw` shows a
  *  page, and returns its caption and a remark.
  *  @typedef {{controls: any[], footer?: any, filter: () => Record<string, string>, draw: (page: any, entries: any) => [string,
- *  string]}} Listing @typedef {(query: Record<string, string>, restart: () => void, reload: () => void, redraw: () => void) => Listing}
+ *  string]}} Listing @typedef {(query: Record<string, string>, navigation: Navigation, restart: () => void, reload: () => void, redraw: () => void) => Listing}
  *  ListingFactory */
 
 /** Returns the cells of a dictionary's entry. @param {Record<string, string>} query @param {any} row */
@@ -214,19 +134,26 @@ function entryCells(query, row) {
 }
 
 /** @type {ListingFactory} */
-function createDictListing(query, restart) {
-    let parameter = "prefix";
-    const hint = "Find keys by their start";
-    const search = el("input", {
-        className: "search",
-        placeholder: hint,
-        ariaLabel: hint,
-        spellcheck: false,
-        autocomplete: "off",
-        oninput: restart,
-    });
-    const [limit, period] = ["Limit, such as 10", "Period, such as 60s"].map((label) =>
-        el("input", {className: "search", placeholder: label, ariaLabel: label, autocomplete: "off", oninput: restart}),
+function createDictListing(query, navigation, restart) {
+    let parameter = navigation.state().match === "exact" ? "id" : "prefix";
+    const hint = () => (parameter === "prefix" ? "Find keys by their start" : "Find one key");
+    const [search, limit, period] = [
+        ["key", hint()],
+        ["limit", "Limit, such as 10"],
+        ["period", "Period, such as 60s"],
+    ].map(([key, label]) =>
+        el("input", {
+            className: "search",
+            placeholder: label,
+            ariaLabel: label,
+            spellcheck: false,
+            autocomplete: "off",
+            value: navigation.state()[key] ?? "",
+            oninput: (/** @type {any} */ event) => {
+                navigation.setState({[key]: event.target.value}, true);
+                restart();
+            },
+        }),
     );
     const limiter = el(
         "div",
@@ -241,7 +168,8 @@ function createDictListing(query, restart) {
     );
     const choose = (/** @type {string} */ value) => {
         parameter = value;
-        search.placeholder = value === "prefix" ? hint : "Find one key";
+        search.placeholder = search.ariaLabel = hint();
+        navigation.setState({match: value === "id" ? "exact" : ""});
         for (const button of buttons) button.setAttribute("aria-checked", String(button.value === value));
         restart();
     };
@@ -294,9 +222,11 @@ function createDictListing(query, restart) {
 }
 
 /** Asks whether to retry or remove the jobs that have failed so far, and passes that selection to `act`.
- *  @param {string} name of the queue @param {string} verb @param {string} effect @param {(selection: string) => void} act */
-async function confirmAllFailed(name, verb, effect, act) {
+ *  @param {string} name of the queue @param {typeof VERBS.retry} action
+ *  @param {any} result the element that will report the result @param {(selection: string) => void} act */
+async function confirmAllFailed(name, {verb, effect}, result, act) {
     const {selection, count} = await (await post("select-failed", {name})).json();
+    if (!result.isConnected) return; // the user has left the queue
     confirmChange(
         `${verb} ${exact(count)} failed ${count === 1 ? "job" : "jobs"} of ${escapeText(name)}?`,
         `${effect} Jobs that fail from now on are not affected.`,
@@ -348,8 +278,8 @@ function createJobActions(name, list) {
             return `${exact(count)} failed ${count === 1 ? "job was" : "jobs were"} ${done}.${others}`;
         });
     const bulkButton = (/** @type {keyof typeof VERBS} */ action) => {
-        const {verb, effect} = VERBS[action],
-            ask = () => confirmAllFailed(name, verb, effect, (selection) => void changeAll(action, selection));
+        const {verb} = VERBS[action],
+            ask = () => confirmAllFailed(name, VERBS[action], result, (selection) => void changeAll(action, selection));
         const onclick = () => void run("Counting the failed jobs", "Failed jobs", ask);
         return el("button", {type: "button", className: "do", onclick}, `${verb} all failed`);
     };
@@ -385,8 +315,8 @@ function createJobActions(name, list) {
 }
 
 /** @type {ListingFactory} */
-function createJobListing(query, restart, reload, redraw) {
-    let state = "";
+function createJobListing(query, navigation, restart, reload, redraw) {
+    let state = STATES.find((one) => one === navigation.state().state) ?? "";
     const actions = createJobActions(query.name, {restart, reload, redraw});
     const buttons = ["", ...STATES].map((value) =>
         el(
@@ -395,9 +325,10 @@ function createJobListing(query, restart, reload, redraw) {
                 type: "button",
                 role: "radio",
                 value,
-                ariaChecked: String(!value),
+                ariaChecked: String(value === state),
                 onclick: () => {
                     state = value;
+                    navigation.setState({state});
                     restart();
                 },
             },
@@ -469,13 +400,14 @@ const createLogListing = (query) => ({
  *  @param {"dict" | "jobs" | "log"} kind
  *  @param {string} name
  *  @param {any} caption
- *  @param {() => void} reload
+ *  @param {Navigation} navigation
  *  @returns {import("./text.js").View} */
-export function createRowsView(kind, name, caption, reload) {
-    const query = {kind, name, ...momentParams()},
+export function createRowsView(kind, name, caption, navigation) {
+    const {reload} = navigation,
+        query = {kind, name, ...momentParams()},
         entries = table("Entries"),
         remark = el("p", {className: "muted small", role: "status"});
-    const pager = createPager(reload, kind === "log" ? ["‹ Newer", "Older ›"] : ["‹ Previous", "Next ›"]);
+    const pager = createPager(navigation, "cursor", kind === "log" ? ["‹ Newer", "Older ›"] : undefined);
     let resting = {request: "", until_ms: 0}; // the last costly request, and when to repeat it
     let /** @type {any} */ shown_page = null;
     const restart = () => {
@@ -487,6 +419,7 @@ export function createRowsView(kind, name, caption, reload) {
             kind
         ](
             query,
+            navigation,
             restart,
             () => {
                 resting.until_ms = 0;

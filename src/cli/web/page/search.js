@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The search field of the header. It accepts the names, addresses and times that the commands accept. */
-import {fetchJson, grid, setProblem} from "./grid.js";
+import {fetchJson, grid, learnName, setProblem} from "./grid.js";
 import {showRange} from "./map.js";
-import {navigation, openTab, shown} from "./panel.js";
-import {$, bytes, createFilter, el, errorText, escapeText, hex} from "./text.js";
+import {navigation, shown} from "./panel.js";
+import {$, HASHED_NAMES, bytes, createFilter, el, errorText, escapeText, hex} from "./text.js";
 import {goTo} from "./time.js";
 
 const SUGGESTIONS = 50;
@@ -47,20 +47,14 @@ function goToRegion(region, index) {
         navigation.showOnMap(region.at, region.end);
         return;
     }
-    Object.assign(shown, {region: region.name, index: index ?? "", field: 0});
-    openTab("data");
-}
-
-/** Shows the comparison of a dropped region. @param {{name: string}} region */
-function goToDropped({name}) {
-    Object.assign(shown, {region: name, index: "", field: 0});
-    openTab("data");
+    navigation.select(region.name, {index: index ?? ""});
 }
 
 /** Goes to NAME[INDEX] or NAME+OFFSET. Returns false if the text is neither. @param {string} text */
 async function goIntoRegion(text) {
     const [, array_name, index] = /^(.+?)\[(["'].*|[^[]*)\]$/s.exec(text) ?? [],
         [, name, offset] = /^(.+?) *\+ *([^+]+)$/s.exec(text) ?? [];
+    await learnName(array_name ?? name ?? "");
     const array = findRegion(array_name) ?? (array_name ? findRegion(`dict/${array_name}`) : undefined),
         region = findRegion(name);
     if (array?.type || array?.structure?.kind === "table") {
@@ -77,9 +71,10 @@ async function goIntoRegion(text) {
 
 /** Goes to a region, an address or a time. Throws if the text is none of them. @param {string} text */
 async function find(text) {
+    await learnName(text);
     const named = findRegion(text);
     if (named) return goToRegion(named);
-    if (grid.base_names?.includes(text)) return goToDropped({name: text});
+    if (grid.base_names?.includes(text)) return navigation.select(text);
     if (text.startsWith("@")) return goTo(text);
     if (await goIntoRegion(text)) return undefined;
     const {value, problem} = /^\d/.test(text) ? await parseBytes(text) : {value: undefined, problem: ""};
@@ -88,10 +83,11 @@ async function find(text) {
     const similar = grid.regions.find(createFilter(text));
     if (similar) return goToRegion(similar);
     const dropped = listDropped().find(createFilter(text));
-    if (dropped) return goToDropped(dropped);
-    const missing = `There is no region with ${escapeText(text, 60)}`;
+    if (dropped) return navigation.select(dropped.name);
+    const has_hashes = grid.regions.some((region) => region.is_hashed),
+        missing = `There is no ${has_hashes ? "listed name" : "region"} with ${escapeText(text, 300)}`;
     const reason = grid.regions_ms
-        ? `${missing}${grid.quota ? " that you may see" : ""}, and no such address or time.`
+        ? `${missing}${grid.quota ? " that you may see" : ""}, and no such address or time.${has_hashes ? ` ${HASHED_NAMES}` : ""}`
         : grid.regions_problem || `${missing} so far: the list is still being loaded.`;
     return goTo(text).catch(() => {
         throw new Error(reason);

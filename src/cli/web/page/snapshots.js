@@ -12,6 +12,7 @@ import {
     setText,
     formatSeconds,
     fullTime,
+    momentTime,
     escapeText,
     baseName,
 } from "./text.js";
@@ -268,7 +269,10 @@ export function fillSnapshots(table, caption, remark) {
         caption,
         !is_known ? "unknown" : all.length ? `${all.length}, the newest first` : problem ? "none found" : "none yet",
     );
-    setText(remark, problem);
+    const abandoned = all.some((moment) => moment.is_abandoned)
+        ? "Abandoned: a restore or reset has since replaced this data, so recoveries skip the file."
+        : "";
+    setText(remark, `${problem} ${abandoned}`.trim());
     const has_labels = all.some((moment) => moment.labels);
     fillTable(
         table,
@@ -277,7 +281,8 @@ export function fillSnapshots(table, caption, remark) {
             key: moment.file,
             cells: [
                 {
-                    text: fullTime(moment.ms),
+                    text: `${momentTime(moment, fullTime)}${moment.is_abandoned ? " ▲\u00a0abandoned" : ""}`,
+                    title: moment.file,
                     go: () => {
                         goToMoment(moment);
                     },

@@ -99,7 +99,8 @@ function createFieldMenu(summary, chosen, choose) {
     return el("div", {}, el("p", {className: "mono muted type"}, escapeText(summary.type, 2000)), menu);
 }
 
-/** Creates the summary. `start` computes it if it is small, and has not been requested yet.
+/** Creates the summary. `start` computes it if it is small, and has not been requested yet, and then calls its
+ *  argument.
  *  @param {Source} source
  *  @param {import("./data.js").Navigation} navigation
  *  @param {(index: string) => void} showElements */
@@ -112,7 +113,7 @@ export function createSummary(source, navigation, showElements) {
         const field = summary.fields[number] ?? summary.fields[0],
             show = (/** @type {number[]} */ index) => showElements(toTableIndex(summary, field, index));
         const choose = (/** @type {number} */ chosen) => {
-            navigation.setArrayState({field: chosen}, false);
+            navigation.setState({field: chosen ? String(chosen) : ""});
             void compute();
         };
         contents.replaceChildren(
@@ -127,7 +128,7 @@ export function createSummary(source, navigation, showElements) {
     };
     const compute = async () => {
         const request = ++requests,
-            {field} = navigation.arrayState(),
+            field = Math.max(0, parseInt(navigation.state().field, 10) || 0),
             start_ms = now();
         button.disabled = true;
         setText(caption, "computing …");
@@ -146,8 +147,8 @@ export function createSummary(source, navigation, showElements) {
     };
     return {
         node: el("div", {}, heading("Summary", el("span", {}, caption, " ", button)), contents),
-        start: () => {
-            if (requests === 0 && source.bytes <= AT_ONCE_BYTES) void compute();
+        start: (/** @type {(() => void) | undefined} */ drawn) => {
+            if (requests === 0 && source.bytes <= AT_ONCE_BYTES) void compute().then(drawn);
         },
     };
 }

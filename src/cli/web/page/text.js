@@ -7,6 +7,8 @@ export const KIB = 1024,
     TIB = KIB * GIB,
     PAGE = 4096;
 export const READ_ONLY = "This page is read-only: start it with mcomp web --write";
+export const HASHED_NAMES =
+    "The grid keeps only the start and a hash of an array's long name. Type the whole name, and it is listed in full.";
 
 /** Formats a number of bytes with a unit. @param {number} n */
 export function bytes(n) {
@@ -75,6 +77,13 @@ export const clock = (ms) => fullTime(ms).slice(11);
 
 /** Returns the time, with the date if that is not today. @param {number} ms since 1970 */
 export const dateTime = (ms) => (new Date(ms).toDateString() === new Date().toDateString() ? clock(ms) : fullTime(ms));
+
+/** Formats a moment's time so that typing it leads to the same moment.
+ *  @param {{ms: number, round: number}} moment @param {(ms: number) => string} [format] without the milliseconds */
+export function momentTime({ms, round: number}, format = dateTime) {
+    const fraction = Math.floor(ms) % 1000;
+    return `${format(Math.floor(ms))}${number || fraction ? `.${String(fraction).padStart(3, "0")}` : ""}`;
+}
 
 /** Formats a count and a noun, such as "2 nodes". @param {number} n @param {string} noun */
 export const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`;

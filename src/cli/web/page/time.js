@@ -3,7 +3,19 @@
  *  handle selects a moment to compare with. */
 import {grid, isLive, fetchJson, listen, nodesDown, now, repeat, setMoments} from "./grid.js";
 import {drawHistory, pollHistory, journal} from "./history.js";
-import {$, clock, dateTime, el, errorText, escapeText, fullTime, plural, setText, formatSeconds} from "./text.js";
+import {
+    $,
+    clock,
+    dateTime,
+    el,
+    errorText,
+    escapeText,
+    fullTime,
+    momentTime,
+    plural,
+    setText,
+    formatSeconds,
+} from "./text.js";
 
 const KEY = "◆ snapshot \u2002▲ event \u2002height: operations";
 const HOURS = [1 / 6, 1, 6, 24, 168],
@@ -110,7 +122,7 @@ function drawLine() {
         const x = timeToX(moment.ms),
             size = moment.file === handles.to?.file && !handles.from ? 8 : 5;
         if (x < EDGE) continue;
-        context.fillStyle = css("accent");
+        context.fillStyle = css(moment.is_abandoned ? "strong" : "accent");
         context.beginPath();
         context.moveTo(x, bottom - size);
         context.lineTo(x + size, bottom);
@@ -147,6 +159,14 @@ function updateSlider(handle, moment, text) {
     }
 }
 
+/** Says where a moment's data comes from. @param {Moment} moment */
+function describeSource(moment) {
+    const {round, file, labels, is_abandoned} = moments.find((one) => one.file === moment.file) ?? moment;
+    return round
+        ? `${is_abandoned ? "abandoned " : ""}snapshot ${escapeText(labels?.join(", ") || file)}`
+        : "from the journal";
+}
+
 function drawClock() {
     const {to, from} = handles,
         ago = (/** @type {Moment} */ moment) => `${formatSeconds((now() - moment.ms) / 1000)} ago`,
@@ -167,10 +187,9 @@ function drawClock() {
           : moments.length
             ? "Click a snapshot to go back."
             : "";
-    setText(
-        $("clock"),
-        from && to ? `${dateTime(from.ms)} → ${dateTime(to.ms)}` : to ? `${dateTime(to.ms)}, ${ago(to)}` : clock(now()),
-    );
+    const past = [from, to].filter((moment) => moment !== null);
+    setText($("clock"), to ? past.map((moment) => momentTime(moment)).join(" → ") : clock(now()));
+    setText($("source"), to ? `${past.map(describeSource).join(" → ")}${from ? "" : `, ${ago(to)}`}` : "");
     setText($("hint"), `${advice} \u2002${KEY}`);
     $("live").disabled = !to;
     $("live").classList.toggle("bad", Boolean(trouble));
@@ -281,10 +300,13 @@ async function parseTime(text) {
 export async function findMoment(text) {
     const name = text.replace(/^@\s*/, ""),
         isNamed = (/** @type {Moment} */ moment) => moment.file === name || moment.labels?.includes(name);
-    // a label may have moved since the list was loaded
-    if (!snapshots.is_known || (/^[a-z]/i.test(name) && !moments.some(({file}) => file === name)))
-        await loadSnapshots();
+    // since the list was loaded, a snapshot may have been taken, or a label moved
+    if (!moments.some(({file}) => file === name)) await loadSnapshots(true);
     const named = name === "newest" ? snapshots.newest_first[0] : snapshots.newest_first.find(isNamed);
+    if (name === "newest" && named?.is_abandoned)
+        throw new Error(
+            `${named.file} is abandoned, because a restore or reset has since replaced its data: take a new snapshot, or give this name instead of newest`,
+        );
     if (named) return named;
     if (name.endsWith(".mcsnap")) throw new Error(`The nodes have no snapshot ${escapeText(name)}`);
     const ms = await parseTime(name),
@@ -377,10 +399,11 @@ function describeUnusable(files, intact) {
     return problems.length ? `▲ ${problems.join("; ")}: see mcomp snapshot list.` : "";
 }
 
-/** Fetches the list of snapshots. The nodes send it newest first, by round. */
-export async function loadSnapshots() {
+/** Fetches the list of snapshots. The nodes send it newest first, by round.
+ *  @param {boolean} [is_urgent] do not accept a list that `mcomp web` has cached */
+export async function loadSnapshots(is_urgent = false) {
     try {
-        const {items} = await fetchJson("snapshots", {}, true),
+        const {items} = await fetchJson("snapshots", is_urgent ? {fresh: "1"} : {}, true),
             valid = items.filter((/** @type {any} */ one) => one.sound);
         const problem = describeUnusable(items, valid);
         Object.assign(snapshots, {
@@ -391,6 +414,7 @@ export async function loadSnapshots() {
                 round: one.round,
                 bytes: one.bytes,
                 labels: one.labels,
+                is_abandoned: one.abandoned,
                 ms: Number(one.header.cut_utc_ns_str) / 1e6,
             })),
         });
