@@ -2,10 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """load and save: large files, progress on a terminal, and what is left when they are interrupted."""
 import hashlib
-import gzip
 import json
 import os
-import pickle
 import signal
 import unittest
 from pathlib import Path
@@ -98,7 +96,7 @@ class Refusals(unittest.TestCase):
             self.assertEqual(run("--timeout", "300ms", "save", 0, "all", grid.path("out"), config=grid.config).returncode, 4)
             self.assertEqual((sha256(grid.path("out")), set(os.listdir(grid.directory))), (before, files))
 
-    def test_known_formats_are_not_taken_for_raw_bytes(self):
+    def test_files_are_not_taken_for_the_elements_of_an_array(self):
         header = b"{'descr': '<f8', 'fortran_order': False, 'shape': (64,)}".ljust(117) + b"\n"
         npy = b"\x93NUMPY\1\0\x76\0" + header + b"\1" * 512
         with Grid() as grid:
@@ -116,21 +114,20 @@ class Refusals(unittest.TestCase):
                     refused(*arguments, stdin=data)
                 self.assertEqual(other.read_bytes(), data)
             refused("load", other, 8192)
-            lines = b"x,y\n" + b"1.5,2.5\n" * 8
-            for name, data in ("a.npy.gz", gzip.compress(npy)), ("a.csv", "é;1".encode()), ("a.pkl", b"\x80\x04."), ("a.txt", lines):
-                Path(grid.path(name)).write_bytes(data)
-                refused("load", grid.path(name), "a")
-            safetensors = b"\2\0\0\0\0\0\0\0" + b'{"w":1}'
-            for data in lines, b"\xef\xbb\xbf" + lines, pickle.dumps([1.5], 4), pickle.dumps([1.5], 5), safetensors, b"\x89HDF\r\n\x1a\n":
-                refused("load", "-", "a", stdin=data)
-            for encoding in "utf-8", "latin-1", "utf-16":
-                refused("load", "-", "a", stdin=("Größe;Maß\r\n" + "1,5;2,5\r\n" * 8).encode(encoding))
+            other.write_bytes(b"\2" * 8)  # Nothing shows what these bytes mean.
+            for at in "a", "a+8", address:
+                for arguments in ("load", other, at), ("load", "-", at), ("write", at, "--file", other):
+                    refused(*arguments, stdin=b"\2" * 8)
+            refused("write", "a", stdin=b"\2" * 8)
             for arguments in ("a", path), (address, 512, path), ("a", grid.path("a.NPZ")), (0, "all", grid.path("a.mcsnap")):
                 refused("save", *arguments)
             self.assertEqual((path.exists(), grid.mcomp("save", "--npy", "a", "-").stdout[-512:]), (False, npy[-512:]))
             grid.mcomp("load", "--raw", "-", "a", stdin=npy[:512])
             grid.mcomp("save", "--raw", "a+8", 8, path)
             self.assertEqual(path.read_bytes(), npy[8:16])
+            grid.mcomp("write", "a", "--hex", "00")
+            grid.mcomp("save", 0, "all", grid.path("all"))  # A whole grid may start with an array.
+            grid.mcomp("load", grid.path("all"), 0)
             grid.mcomp("region", "create", "file", len(npy))  # A region without a type holds any file.
             grid.mcomp("load", "-", "file", stdin=npy)
             grid.mcomp("save", "file", path)

@@ -129,8 +129,8 @@ class Tasks(unittest.TestCase):
         for process in [self.start(program) for program in programs]:
             self.assertEqual(float(self.output(process)), 249500250000)
         for program in programs:  # alone, since others may have been faster
-            self.grid.mcomp("write", "table", stdin=bytes(8 * 1000 * 1000))
-            self.grid.mcomp("write", "table.done", stdin=bytes(400))
+            self.grid.mcomp("write", "--raw", "table", stdin=bytes(8 * 1000 * 1000))
+            self.grid.mcomp("write", "--raw", "table.done", stdin=bytes(400))
             self.assertEqual(float(self.output(self.start(program))), 249500250000)
 
     def squares(self):

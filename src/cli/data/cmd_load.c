@@ -48,6 +48,7 @@ static enum cli_exit adopt_regions(const struct cli *cli, struct mcomp *grid, ui
 static bool check_structures(const struct cli *cli, struct mcomp *grid, struct source *source, uint64_t address)
 {
     bool is_allowed = address == 0 && (source->length == mcomp_size(grid) || larger_file_has_directory(source));
+    source->trusts_address = is_allowed;
     if (!is_allowed && !protection_check_range(cli, grid, address, source->length, &is_allowed))
         return false;
     mcomp_set_protect_structures(grid, !is_allowed); /* structures in the file must not stop its later pieces */
@@ -82,6 +83,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (source_open_file(&source, settings->file, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     source.is_raw = settings->raw;
+    source.trusts_address = settings->force && settings->at.address == 0; /* a whole grid, which may have arrays */
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, settings->npy ? 1 : 0, &grid) == MCOMP_OK) {
         mcomp_set_protect_structures(grid, !settings->force);

@@ -47,7 +47,8 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
                                                : source_open_file(&source, settings->file ? settings->file : "-", &err);
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    source.is_raw = settings->raw;
+    source.is_raw |= settings->raw;
+    source.trusts_address = !settings->file;
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, 0, &grid) == MCOMP_OK) {
         mcomp_set_protect_structures(grid, !settings->force);

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "cli/data/local_file.h"
@@ -17,10 +18,12 @@
 #include "cli/place.h"
 #include "client/regions/directory_access.h"
 
+#define DIRECTORY_TIMEOUT_MS 5000u /* A plain address must stay usable while the directory's node is down. */
+
 enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err)
 {
     char quoted[TEXT_QUOTE_BYTES];
-    *source = (struct source){.fd = -1, .path = path};
+    *source = (struct source){.fd = -1};
     bool standard = strcmp(path, "-") == 0;
     snprintf(source->name, sizeof source->name, "%s", standard ? "standard input" : text_quote(path, quoted));
     return input_file_open(path, &source->fd, &source->length, err);
@@ -28,7 +31,7 @@ enum mcomp_status source_open_file(struct source *source, const char *path, stru
 
 enum mcomp_status source_open_memory(struct source *source, const void *bytes, size_t length, struct err *err)
 {
-    *source = (struct source){.fd = -1, .name = "memory", .length = length, .memory = malloc(length + 1)};
+    *source = (struct source){.fd = -1, .name = "memory", .length = length, .is_raw = true, .memory = malloc(length + 1)};
     if (!source->memory)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory: %zu bytes are needed", length);
     memcpy(source->memory, bytes, length);
@@ -143,17 +146,17 @@ struct destination {
     struct source *source;
 };
 
-/** Returns true if the destination is in an array, or if the region directory cannot tell. */
-static bool may_be_array(const struct destination *to)
+/** Returns true if the destination is in an array, or `if_unknown` if the region directory cannot be read. */
+static bool is_in_array(const struct destination *to, bool if_unknown)
 {
     struct mcomp_error error;
     struct region_directory directory;
     if (to->region)
         return mcomp_region_info(to->region)->type[0];
-    const struct region_call call = {.grid = to->grid, .timeout_ms = cli_timeout_ms(to->cli), .error = &error};
+    const struct region_call call = {.grid = to->grid, .timeout_ms = MIN(cli_timeout_ms(to->cli), DIRECTORY_TIMEOUT_MS), .error = &error};
     enum mcomp_status status = region_load_directory(&call, &directory);
     if (status != MCOMP_OK)
-        return status != MCOMP_NOT_FOUND;
+        return status != MCOMP_NOT_FOUND && if_unknown;
     bool is_array = false;
     for (size_t i = 0; i < directory.count; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
@@ -163,28 +166,18 @@ static bool may_be_array(const struct destination *to)
     return is_array;
 }
 
-/** Refuses any known format in an array, and a snapshot at a plain address. Elsewhere, storing a file as it is loses nothing. */
+/** Refuses a file that would become the elements of an array, and a snapshot at a plain address. Elsewhere, storing a file as it is loses nothing.
+ *  `format` is NULL if it is unknown. */
 static enum mcomp_status check_format(const struct destination *to, const struct file_format *format, struct err *err)
 {
-    if (!format || !((format->is_snapshot && !to->region) || may_be_array(to)))
-        return MCOMP_OK;
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %s, whose %s would be stored as data: %s, or add --raw to copy the bytes as they are",
-                   to->source->name, format->description, format->has_no_header ? "characters" : "header", format->load_remedy);
-}
-
-/** Returns true if the region is an array of numbers that have several bytes each. */
-static bool holds_numbers(const struct mcomp_region *region)
-{
-    const char *type = region ? mcomp_region_info(region)->type : "";
-    return type[0] && strchr("iufc", type[1]) && region_type_bytes(type) > 1;
-}
-
-/** Returns the format of a regular file from its current offset on, or NULL. */
-static const struct file_format *find_file_format(const struct source *source, const struct mcomp_region *region)
-{
-    char head[FILE_FORMAT_HEAD_BYTES];
-    ssize_t bytes = source->is_raw || source->fd < 0 ? 0 : pread(source->fd, head, sizeof head, lseek(source->fd, 0, SEEK_CUR));
-    return bytes > 0 ? file_format_from_input(source->path, head, (size_t)bytes, holds_numbers(region)) : NULL;
+    const struct source *source = to->source;
+    if (format && ((format->is_snapshot && !to->region) || is_in_array(to, true)))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is %s, whose header would be stored as data: %s, or add --raw to copy the bytes as they are",
+                       source->name, format->description, format->load_remedy);
+    if (!format && (to->region || !source->trusts_address) && is_in_array(to, false))
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s would be stored as the elements of an array: use 'mcomp load --npy' with a file from "
+                       "numpy.save(), or add --raw if it has only elements of the array's type", source->name);
+    return MCOMP_OK;
 }
 
 /** A filter that checks the first piece of a pipe, and then removes itself. */
@@ -192,7 +185,7 @@ static enum mcomp_status check_first_piece(void *arg, uint8_t *bytes, size_t *le
 {
     const struct destination *to = arg;
     to->source->filter = NULL;
-    return check_format(to, file_format_from_input(to->source->path, bytes, *length, holds_numbers(to->region)), err);
+    return check_format(to, file_format_from_head(bytes, *length), err);
 }
 
 enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title)
@@ -205,7 +198,7 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
     struct mcomp_region *region;
     bool is_named = at.region != NULL;
     enum cli_exit placed = place_open(cli, grid, &at, &length, &region);
-    const struct file_format *format = find_file_format(source, placed == CLI_DONE ? region : NULL);
+    const struct file_format *format = source->is_raw ? NULL : file_format_from_fd(source->fd);
     if (placed != CLI_DONE && is_named && format)
         cli_message(cli, "%s is %s: %s", source->name, format->description, format->load_remedy);
     if (placed != CLI_DONE)
@@ -219,7 +212,8 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
         source->filter = check_first_piece;
         source->filter_arg = &to;
     }
-    if (check_format(&to, format, &err) != MCOMP_OK || interrupt_open(&interrupt, &err) != MCOMP_OK) {
+    bool is_file = source->length != TRANSFER_UNTIL_END && !source->is_raw;
+    if ((is_file && check_format(&to, format, &err) != MCOMP_OK) || interrupt_open(&interrupt, &err) != MCOMP_OK) {
         mcomp_region_close(region);
         return cli_fail_err(cli, &err);
     }

@@ -9,12 +9,12 @@
 struct source {
     int fd;           /* owned unless it is standard input; -1 for memory */
     char name[128];   /* for messages */
-    const char *path; /* borrowed; that of a file */
     uint64_t length;  /* bytes, or TRANSFER_UNTIL_END */
     uint8_t *memory;  /* owned */
     size_t taken;     /* of memory */
     uint64_t stored;  /* bytes that source_to_grid() has stored */
-    bool is_raw;      /* Store the bytes even if they have a known file format. */
+    bool is_raw;      /* Store the bytes as they are, even in an array. */
+    bool trusts_address; /* Do not look for an array at a plain address, unless the bytes have a known format. */
     /** Optional. Changes or shortens each piece of a file before it is stored. */
     enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t *length, struct err *err);
     void *filter_arg;
@@ -23,7 +23,7 @@ struct source {
 /** The option --raw of a command whose settings have the type `settings`. */
 #define SOURCE_RAW_OPTION(settings) \
     {.name = "raw", .kind = ARG_FLAG, .offset = offsetof(settings, raw), \
-     .help = "copy the bytes as they are, even of a .npy, .csv or\ncompressed file, or of a snapshot"}
+     .help = "copy the bytes as they are, even into an array, or\nthose of a snapshot"}
 
 /** Each gives a source that the caller closes, on OK only. Errors: those of the system calls, RESOURCE_EXHAUSTED. */
 MUST_CHECK enum mcomp_status source_open_file(struct source *source, const char *path, struct err *err); /* "-": standard input */
@@ -39,7 +39,7 @@ MUST_CHECK enum mcomp_status source_peek(struct source *source, uint64_t max_len
 MUST_CHECK enum mcomp_status source_check_hex(const char *digits, struct err *err);
 
 /** Store all of it from `at` on, in pieces of `piece` bytes; title: of the progress line, or NULL. Refuses what is known not to fit before
- *  a byte is written, and a file of a known format that is meant for other commands. Tells the outcome. */
+ *  a byte is written, and a file for an array unless is_raw is set. Tells the outcome. */
 enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct source *source, struct arg_place at, uint64_t piece, const char *title);
 
 #endif
