@@ -170,6 +170,18 @@ class RoundTrip(unittest.TestCase):
         self.copy("from", "to")
         self.assert_entries("to", entries)
 
+    def test_tables_drop_expiry_only_on_request(self) -> None:
+        self.store("from", {b"token": ("text", b"abc", True)})
+        for form in TABLES:
+            path = self.grid.path(f"expiring.{form}")
+            done = run("dict", "save", "from", path, "--format", form, config=self.grid.config)
+            self.assertEqual((done.returncode, os.path.exists(path)), (1, False))
+            self.assertRegex(done.stderr, "--format json.*--no-expiry")
+        for form in "csv", "json":
+            saved = self.grid.mcomp("dict", "save", "from", "-", "--format", form, "--no-expiry").stdout
+            self.grid.mcomp("dict", "load", form, "-", "--format", form, stdin=saved)
+            self.assert_entries(form, {b"token": ("text", b"abc", False)})
+
     def test_tables_keep_texts_and_have_no_formulas(self) -> None:
         entries = {random_text(self.rng, 1): ("text", random_text(self.rng), False) for _ in range(ENTRIES)}
         self.store("from", entries)

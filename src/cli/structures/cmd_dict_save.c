@@ -16,7 +16,7 @@
 struct save_settings {
     const char *name, *file;
     unsigned format;
-    bool verbatim;
+    bool verbatim, no_expiry;
 };
 
 static const struct arg_spec options[] = {
@@ -30,6 +30,10 @@ static const struct arg_spec options[] = {
      .offset = offsetof(struct save_settings, verbatim),
      .help =
          "put no apostrophe in front of = + - @ in a csv or tsv\nfile; a spreadsheet may then run texts as formulas"},
+    {.name = "no-expiry",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct save_settings, no_expiry),
+     .help = "save entries that expire without their times, as csv\nand tsv need"},
 };
 static const struct arg_spec operands[] = {
     {.name = "NAME",
@@ -46,6 +50,7 @@ static const struct save_settings defaults = {.format = ENTRY_BY_NAME};
 struct saver {
     struct out out;
     struct entry_options options;
+    bool omits_expiry;
     uint64_t saved, limits; /* `limits` counts rate limiter entries, which are skipped. */
     struct err problem;     /* Error from writing an entry. Its code is MCOMP_OK if there was none. */
 };
@@ -57,8 +62,16 @@ static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
         saver->limits++;
         return 0;
     }
+    struct mcomp_dict_entry saved = *entry;
+    saved.left_ms = saver->omits_expiry ? 0 : entry->left_ms;
+    if (saved.left_ms && saver->options.format != ENTRY_JSON) {
+        (void)err_set(&saver->problem, MCOMP_INVALID_ARGUMENT,
+                      "the dictionary has entries that expire, and csv and tsv cannot store their times: "
+                      "use --format json, or add --no-expiry to save them as permanent entries");
+        return 1;
+    }
     saver->saved++;
-    return entry_write(&saver->out, &saver->options, entry, &saver->problem) != MCOMP_OK || saver->out.sys_errno;
+    return entry_write(&saver->out, &saver->options, &saved, &saver->problem) != MCOMP_OK || saver->out.sys_errno;
 }
 
 /** Writes all entries to the open file and commits it. Discards the file on error. */
@@ -113,6 +126,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
         return cli_quit(cli, CLI_FAILED, "out of memory");
     saver->options = (struct entry_options){.format = entry_format_of(settings->format, settings->file),
                                             .verbatim = settings->verbatim};
+    saver->omits_expiry = settings->no_expiry;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0600, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);
@@ -130,9 +144,9 @@ const struct command command_dict_save = {
     .summary = "write all entries of a dictionary to a file",
     .description = "Write each entry of dictionary NAME on a line of FILE, which 'mcomp dict load'\n"
                    "reads again. The order means nothing. FILE is created or replaced only when it\n"
-                   "is complete. The formats csv and tsv keep no types and times. In them, a text\n"
-                   "that a spreadsheet would take for a formula gets an apostrophe in front, which\n"
-                   "'mcomp dict load' removes.",
+                   "is complete. The formats csv and tsv keep no types, and refuse entries that\n"
+                   "expire. In them, a text that a spreadsheet would take for a formula gets an\n"
+                   "apostrophe in front, which 'mcomp dict load' removes.",
     .examples = "  mcomp dict save sessions sessions.jsonl\n"
                 "  mcomp dict save sessions - | jq -r .key",
     .options = ARG_TABLE(options),
