@@ -46,7 +46,7 @@ LABEL org.opencontainers.image.title="mcomp" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.created="${CREATED}"
-# Published ports do not reach a container's loopback address.
+# Published ports do not reach a container's loopback address. `mcomp dev` uses this one only with --trusted-network.
 ENV MCOMP_DEV_LISTEN=0.0.0.0
 # Selects the commands that `mcomp doctor` suggests.
 ENV MCOMP_RUNNER=container

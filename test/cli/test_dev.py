@@ -105,8 +105,8 @@ class DevCase(unittest.TestCase):
             return self.output(dev, "doctor")
         return wait_until(lambda: (done := dev.call("doctor")).returncode == 0 and done.stdout, what="a healthy grid")
 
-    def assert_refused(self, code, text, *options):
-        done = run("dev", *options, env={"TMPDIR": self.temporary})
+    def assert_refused(self, code, text, *options, **variables):
+        done = run("dev", *options, env={"TMPDIR": self.temporary, **variables})
         self.assertEqual(done.returncode, code, done)
         self.assertIn(text, done.stderr)
 
@@ -517,7 +517,11 @@ class Isolated(DevCase):
         self.assertEqual(Dev(self, "--json", *SMALL).ready["url"], "mcomp://127.0.0.1:7100")
 
     def test_only_loopback_unless_asked(self):
-        for options, is_public in (((), False), (("--listen", "0.0.0.0"), True)):
+        self.assert_refused(1, "--trusted-network", "--free-ports", *SMALL, "--listen", "0.0.0.0")
+        self.assert_refused(
+            1, "--trusted-network", "--free-ports", *SMALL, MCOMP_DEV_LISTEN="0.0.0.0"
+        )  # as in the image
+        for options, is_public in (((), False), (("--listen", "0.0.0.0", "--trusted-network"), True)):
             dev = self.start(*SMALL, *options)
             self.assertRegex(dev.ready["url"], r"^mcomp://127\.0\.0\.1:")
             self.assertEqual("not limited to loopback" in dev.read_errors(), is_public)

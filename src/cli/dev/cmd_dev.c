@@ -18,7 +18,7 @@ struct dev_settings {
     uint64_t nodes, port, copies; /* 0 if not given */
     uint64_t size;
     const char *data, *listen;
-    bool free_ports, no_web;
+    bool free_ports, no_web, trusted_network;
 };
 
 static const struct dev_settings dev_defaults = {.size = SIZE_NOT_GIVEN};
@@ -69,6 +69,10 @@ static const struct arg_spec dev_options[] = {
      .value = "HOST",
      .offset = offsetof(struct dev_settings, listen),
      .help = "address to listen on; default $MCOMP_DEV_LISTEN,\nor 127.0.0.1"},
+    {.name = "trusted-network",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct dev_settings, trusted_network),
+     .help = "allow an address other than loopback: everyone who\nreaches it may read and change all data"},
 };
 
 static enum cli_exit check_settings(const struct cli *cli, const struct dev_settings *settings)
@@ -160,8 +164,10 @@ static const char *choose_listen_host(const struct dev_settings *settings)
 static enum cli_exit run_dev(const struct cli *cli, const void *opaque)
 {
     const struct dev_settings *settings = opaque;
-    const struct ports_request ports = {
-        .host = choose_listen_host(settings), .first = (uint32_t)settings->port, .kernel_picks = settings->free_ports};
+    const struct ports_request ports = {.host = choose_listen_host(settings),
+                                        .first = (uint32_t)settings->port,
+                                        .kernel_picks = settings->free_ports,
+                                        .may_be_public = settings->trusted_network};
     struct local_grid grid = {
         .cli = cli,
         .plan = {.nodes = (uint32_t)settings->nodes,

@@ -131,6 +131,12 @@ enum mcomp_status ports_open(struct ports *ports, const struct ports_request *re
     if (code != MCOMP_OK)
         return code;
     plan->is_public = !is_loopback(&address);
+    if (plan->is_public && !request->may_be_public)
+        return err_set(
+            err, MCOMP_INVALID_ARGUMENT,
+            "everyone who can reach %s could read and change all data: use --listen 127.0.0.1 or, if you trust them all, --trusted-network. "
+            "A container needs --trusted-network for published ports: publish them as in -p 127.0.0.1:7100-7106:7100-7106",
+            request->host);
     if (request->kernel_picks || request->first)
         return open_range(ports, &address, request->kernel_picks ? 0 : request->first, plan, err);
     uint32_t step = (plan_count_processes(plan) + 9) / 10 * 10;

@@ -12,9 +12,10 @@
 #define PORTS_DEFAULT_FIRST 7100u
 
 struct ports_request {
-    const char *host;  /* name or address to listen on; may be a wildcard address */
-    uint32_t first;    /* first of consecutive ports. 0: PORTS_DEFAULT_FIRST, or the next free range after it */
-    bool kernel_picks; /* use any free ports, and ignore `first` */
+    const char *host;   /* name or address to listen on; may be a wildcard address */
+    uint32_t first;     /* first of consecutive ports. 0: PORTS_DEFAULT_FIRST, or the next free range after it */
+    bool kernel_picks;  /* use any free ports, and ignore `first` */
+    bool may_be_public; /* allow a host that is not a loopback address */
 };
 
 struct ports {
@@ -25,7 +26,8 @@ struct ports {
 
 /** Opens a socket for each process of the plan, and sets the plan's host and ports. On success, the caller must call
  *  ports_close().
- *  Errors: INVALID_ARGUMENT for a malformed host or a range beyond port 65535; those of the resolver and of bind(2). */
+ *  Errors: INVALID_ARGUMENT for a malformed host, a public one that is not allowed, or a range beyond port 65535;
+ *  those of the resolver and of bind(2). */
 MUST_CHECK enum mcomp_status ports_open(struct ports *ports, const struct ports_request *request, struct plan *plan,
                                         struct err *err);
 

@@ -123,7 +123,7 @@ class Dev(unittest.TestCase):
         docker("network", "create", network)
         self.addCleanup(docker, "network", "rm", network, check=False)
         container = docker("run", "--detach", "--network", network, "--publish", f"127.0.0.1:{first}-{last}:{first}-{last}", containers.ENGINE.image,
-                           "dev", "--port", str(first))
+                           "dev", "--trusted-network", "--port", str(first))
         self.addCleanup(docker, "rm", "--force", "--volumes", container, check=False)
         wait_until(lambda: "Ctrl-C" in docker("logs", container), what="a grid that is ready")
         banner = docker("logs", container)
@@ -138,6 +138,6 @@ class Dev(unittest.TestCase):
         self.assertEqual(inspect(container)["State"]["ExitCode"], 0)
 
     def test_a_local_grid_is_healthy(self):
-        container = docker("run", "--detach", "--network", "none", containers.ENGINE.image, "dev")
+        container = docker("run", "--detach", "--network", "none", containers.ENGINE.image, "dev", "--trusted-network")
         self.addCleanup(docker, "rm", "--force", "--volumes", container, check=False)
         wait_until(lambda: inspect(container)["State"]["Health"]["Status"] == "healthy", what="health")

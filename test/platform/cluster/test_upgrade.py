@@ -70,7 +70,7 @@ class Upgrade(unittest.TestCase):
         self.addCleanup(docker, "volume", "rm", volume, check=False)
         for image, total in (self.old_image, "1"), (containers.ENGINE.image, "2"):
             options = "--detach", "--network=none", f"--volume={volume}:/var/lib/mcomp"
-            container = docker("run", *options, image, "dev", "--data", "grid")
+            container = docker("run", *options, image, "dev", "--data", "grid", "--listen", "127.0.0.1")
             self.addCleanup(docker, "rm", "--force", container, check=False)
             wait_until(lambda one=container: "Ctrl-C" in docker("logs", one), what="a grid that is ready")
             command = "mcomp", "--timeout", PATIENCE, "dict", "add", "counts", "runs", "1"
