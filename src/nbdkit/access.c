@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "nbdkit/access.h"
 
+#include <dirent.h>
 #include <ifaddrs.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#include "base/peer_user.h"
 
 /** Returns the address as IPv6, with IPv4 mapped. The result's family is AF_UNSPEC if it is not an IP address. */
 static struct sockaddr_in6 to_ipv6(const void *address)
@@ -38,6 +42,30 @@ bool access_is_local(const struct sockaddr_storage *peer)
     }
     freeifaddrs(interfaces);
     return is_local;
+}
+
+/* nbdkit does not tell plugins the socket, so this checks each one that is connected to the peer's address. */
+bool access_is_own_user(const struct sockaddr_storage *peer, socklen_t peer_bytes)
+{
+    size_t own = 0, foreign = 0;
+    DIR *directory = opendir("/proc/self/fd");
+    if (!directory)
+        return false;
+    for (const struct dirent *entry; (entry = readdir(directory));) {
+        struct sockaddr_storage other;
+        socklen_t bytes = sizeof other;
+        int fd = entry->d_name[0] == '.' ? -1 : (int)strtol(entry->d_name, NULL, 10);
+        if (getpeername(fd, (struct sockaddr *)&other, &bytes) != 0 || bytes != peer_bytes ||
+            memcmp(&other, peer, bytes) != 0)
+            continue;
+        uid_t user = peer_user_id(fd);
+        if (user == 0 || user == geteuid())
+            own++;
+        else
+            foreign++;
+    }
+    closedir(directory);
+    return own > 0 && foreign == 0;
 }
 
 /* nbdkit 1.30 tells plugins whether a client uses TLS, but not whether it was authenticated. */

@@ -10,6 +10,10 @@
  *  machine's interfaces. Thread-safe. */
 bool access_is_local(const struct sockaddr_storage *peer);
 
+/** Returns true if the TCP client with this address belongs to root or to this process's effective user. Returns false
+ *  if the kernel cannot tell. Thread-safe. */
+bool access_is_own_user(const struct sockaddr_storage *peer, socklen_t peer_bytes);
+
 /** Returns true if nbdkit was started with an option that makes it authenticate its TLS clients. */
 bool access_verifies_tls_clients(void);
 

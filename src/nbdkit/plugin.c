@@ -204,13 +204,21 @@ static void plugin_unload(void)
 static bool admit_client(void)
 {
     struct sockaddr_storage peer = {0};
+    socklen_t bytes = sizeof peer;
     if (settings.trusted_network || (verifies_tls_clients && nbdkit_is_tls() == 1))
         return true;
     /* With nbdkit -s, the client may be on a pipe. */
-    if (nbdkit_peer_name((struct sockaddr *)&peer, &(socklen_t){sizeof peer}) == 0 ? access_is_local(&peer) : errno == ENOTSOCK)
+    if (nbdkit_peer_name((struct sockaddr *)&peer, &bytes) != 0)
+        return errno == ENOTSOCK;
+    if (!access_is_local(&peer)) {
+        nbdkit_error("refused a client on another machine: authenticate clients with --tls=require and --tls-verify-peer or --tls-psk, "
+                     "or add trusted_network=true if everyone who can reach this port may use the disk");
+        return false;
+    }
+    if (peer.ss_family == AF_UNIX || settings.trusted_users || access_is_own_user(&peer, bytes))
         return true;
-    nbdkit_error("refused a client on another machine: authenticate clients with --tls=require and --tls-verify-peer or --tls-psk, "
-                 "or add trusted_network=true if everyone who can reach this port may use the disk");
+    nbdkit_error("refused a client that belongs neither to nbdkit's user nor to root: serve it on a Unix socket with -U, "
+                 "or add trusted_users=true if every user of this machine may use the disk");
     return false;
 }
 
@@ -391,6 +399,7 @@ static int plugin_flush(void *handle, uint32_t flags)
     "size=BYTES        how long it is; default: to the end of the grid\n"                                \
     "timeout=TIME      how long a node may leave a request unanswered before it fails;\n"                \
     "                  default 2min, 0: no limit\n"                                                      \
+    "trusted_users=true    serve all users of this machine, not only root and nbdkit's own\n"           \
     "trusted_network=true  serve other machines without authentication"
 
 static struct nbdkit_plugin plugin = {

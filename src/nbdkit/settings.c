@@ -46,12 +46,22 @@ static enum mcomp_status take_timeout(struct settings *settings, const char *val
     return MCOMP_OK;
 }
 
-static enum mcomp_status take_trusted_network(struct settings *settings, const char *value, struct err *err)
+static enum mcomp_status parse_flag(const char *value, bool *flag, struct err *err)
 {
-    settings->trusted_network = strcmp(value, "true") == 0;
-    if (settings->trusted_network || strcmp(value, "false") == 0)
+    *flag = strcmp(value, "true") == 0;
+    if (*flag || strcmp(value, "false") == 0)
         return MCOMP_OK;
     return err_set(err, MCOMP_INVALID_ARGUMENT, "\"%s\" is neither true nor false", value);
+}
+
+static enum mcomp_status take_trusted_network(struct settings *settings, const char *value, struct err *err)
+{
+    return parse_flag(value, &settings->trusted_network, err);
+}
+
+static enum mcomp_status take_trusted_users(struct settings *settings, const char *value, struct err *err)
+{
+    return parse_flag(value, &settings->trusted_users, err);
 }
 
 static const struct setting {
@@ -64,6 +74,7 @@ static const struct setting {
     {"region", take_region, offsetof(struct settings, has_region)},
     {"timeout", take_timeout, offsetof(struct settings, has_timeout)},
     {"trusted_network", take_trusted_network, offsetof(struct settings, has_trusted_network)},
+    {"trusted_users", take_trusted_users, offsetof(struct settings, has_trusted_users)},
 };
 
 enum mcomp_status settings_take(struct settings *settings, const char *key, const char *value, struct err *err)
@@ -78,7 +89,8 @@ enum mcomp_status settings_take(struct settings *settings, const char *key, cons
         enum mcomp_status status = table[i].take(settings, value, err);
         return status == MCOMP_OK ? status : err_wrap(err, status, "%s", key);
     }
-    return err_set(err, MCOMP_INVALID_ARGUMENT, "there is no setting \"%s\"; there are config, region, offset, size, timeout and trusted_network", key);
+    return err_set(err, MCOMP_INVALID_ARGUMENT,
+                   "there is no setting \"%s\"; there are config, region, offset, size, timeout, trusted_users and trusted_network", key);
 }
 
 enum mcomp_status settings_check(const struct settings *settings, struct err *err)

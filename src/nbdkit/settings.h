@@ -11,8 +11,9 @@
 
 /** Initialise with = {0}. */
 struct settings {
-    bool has_offset, has_size, has_region, has_timeout, has_trusted_network;
+    bool has_offset, has_size, has_region, has_timeout, has_trusted_network, has_trusted_users;
     bool trusted_network; /* Serve other machines without authentication. */
+    bool trusted_users;   /* Serve all users of this machine without authentication. */
     char region[MCOMP_REGION_NAME_BYTES]; /* name; empty: the disk is chosen by its address */
     uint64_t offset;     /* grid address of the first byte */
     uint64_t size;       /* bytes; 0: to the end of the grid, until settings_fit() */

@@ -30,9 +30,11 @@ class Access(unittest.TestCase):
         cls.grid.mcomp("region", "create", "disk", 4096)
         cls.grid.mcomp("write", "disk", "--text", "secret")
 
-    def read(self, uri: str, *options: str, is_remote: bool = True) -> tuple[bool, str]:
+    def read(self, uri: str, *options: str, is_remote: bool = True, user: int | None = None) -> tuple[bool, str]:
         """Starts nbdkit on all addresses. Returns whether a client can read the disk, and the messages of both."""
         launcher = self.network.launcher(0) if is_remote else []
+        if user is not None:
+            launcher = ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"]
         client = shlex.join([*launcher, "nbdcopy", uri.format(host=self.network.test_host(0)), "-"])
         done = subprocess.run(
             ["nbdkit", PLUGIN, self.grid.config, "region=disk", *options, "--run", client],
@@ -56,9 +58,18 @@ class Access(unittest.TestCase):
         for host in "127.0.0.1", "127.0.0.2", "{host}":
             self.assert_served(f"nbd://{host}", is_remote=False)
 
+    def test_other_users_need_the_parameter(self) -> None:
+        if subprocess.run(["setpriv", "--reuid=1234", "true"], capture_output=True, check=False).returncode:
+            self.skipTest("needs root")
+        for uri in "nbd://127.0.0.1", "nbd://{host}":
+            is_served, messages = self.read(uri, user=1234)
+            self.assertEqual((is_served, "trusted_users=true" in messages), (False, True))
+        for option in "trusted_users=true", "trusted_network=true":
+            self.assertEqual(self.read("nbd://127.0.0.1", option, user=1234), (True, ""))
+
     def test_other_machines_need_the_parameter(self) -> None:
         self.assert_refused("nbd://{host}")
-        self.assert_refused("nbd://{host}", "-r", "trusted_network=false")
+        self.assert_refused("nbd://{host}", "-r", "trusted_network=false", "trusted_users=true")
         self.assert_served("nbd://{host}", "trusted_network=true")
 
     @unittest.skipUnless(os.path.exists("/proc/net/if_inet6"), "needs IPv6")

@@ -204,7 +204,7 @@ class Plugin(Checks):
                                 (("offset=1", "offset=2"), "offset: it is there twice"),
                                 (("timeout=5",), 'timeout: "5" is not a time'),
                                 (("timeout=50000h",), "longer than 49 days"),
-                                (("sise=5",), 'no setting "sise"; there are config, region, offset, size, timeout and trusted_network'),
+                                (("sise=5",), 'no setting "sise"; there are config, region, offset, size, timeout, trusted_users and trusted_network'),
                                 (("trusted_network=yes",), "neither true nor false"),
                                 (("region=x", "size=1MiB"), "size: region= says where the disk is, and how long"),
                                 (("region=7\tup",), "region: "),

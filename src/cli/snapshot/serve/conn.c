@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "cli/snapshot/serve/internal.h"
-#include "cli/snapshot/serve/peer_user.h"
+#include "base/peer_user.h"
 
 #define UNSENT_MAX (16u << 20) /* bytes that a client has not taken: then its requests wait */
 #define FINISH_NS 2000000000u  /* how long we wait for a client to read our last words */
@@ -100,7 +100,7 @@ const struct listener_refusal *serve_conn_open(void *arg, struct channel *channe
     node->thread->first = conn;
     node->connections++;
     node->accepted++;
-    if (node->thread->serve->checks_user && !peer_is_same_user(conn->stream.channel.fd)) {
+    if (node->thread->serve->checks_user && peer_user_id(conn->stream.channel.fd) != geteuid()) {
         struct err err;
         (void)err_set(&err, MCOMP_PERMISSION_DENIED,
                       "'mcomp serve' serves only the user who started it, on the same machine: start it with --public to share the snapshot");

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** TCP has no SO_PEERCRED, so this looks up the peer's socket by the connection's addresses. A socket that its process
  *  has closed has no inode and reports user 0, so it never counts. */
-#include "cli/snapshot/serve/peer_user.h"
+#include "base/peer_user.h"
 
 #include <netinet/in.h>
 #include <stdio.h>
@@ -14,7 +14,6 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 
-#define NO_USER ((uid_t) - 1)
 #define OVERFLOW_USER 65534u /* What the kernel reports for all users that this user namespace does not map. */
 #define ENDPOINT_BYTES 48u
 #define LINE_BYTES 512u
@@ -36,7 +35,7 @@ static struct sockaddr_in6 to_ipv6(const union address *address)
                                  .sin6_addr.s6_addr32 = {0, 0, htonl(0xffff), address->v4.sin_addr.s_addr}};
 }
 
-/** Returns the owner of the peer's socket according to sock_diag(7), or NO_USER. */
+/** Returns the owner of the peer's socket according to sock_diag(7), or PEER_USER_UNKNOWN. */
 static uid_t query_sock_diag(const struct sockaddr_in6 *peer, const struct sockaddr_in6 *own)
 {
     struct {
@@ -57,14 +56,14 @@ static uid_t query_sock_diag(const struct sockaddr_in6 *peer, const struct socka
     memcpy(request.body.id.idiag_dst, &own->sin6_addr, sizeof own->sin6_addr);
     int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
     if (fd < 0)
-        return NO_USER;
+        return PEER_USER_UNKNOWN;
     bool has_reply = send(fd, &request, sizeof request, 0) == (ssize_t)sizeof request &&
                      recv(fd, &reply, sizeof reply, 0) == (ssize_t)sizeof reply &&
                      reply.header.nlmsg_type == SOCK_DIAG_BY_FAMILY;
     close(fd);
     /* If there is no such connection, the kernel reports any socket that listens on the peer's port. */
     bool is_peer = has_reply && reply.body.id.idiag_dport == own->sin6_port && reply.body.idiag_inode != 0;
-    return is_peer ? reply.body.idiag_uid : NO_USER;
+    return is_peer ? reply.body.idiag_uid : PEER_USER_UNKNOWN;
 }
 
 static void format_endpoint(const struct sockaddr_in6 *address, bool is_ipv4, char text[ENDPOINT_BYTES])
@@ -75,18 +74,18 @@ static void format_endpoint(const struct sockaddr_in6 *address, bool is_ipv4, ch
     (void)snprintf(text + used, ENDPOINT_BYTES - used, ":%04X", ntohs(address->sin6_port));
 }
 
-/** Returns the owner of the peer's socket according to /proc/net/tcp or tcp6, or NO_USER. This is slower than
+/** Returns the owner of the peer's socket according to /proc/net/tcp or tcp6, or PEER_USER_UNKNOWN. This is slower than
  *  sock_diag, which some kernels and sandboxes lack. */
 static uid_t search_proc(const struct sockaddr_in6 *peer, const struct sockaddr_in6 *own, bool is_ipv4)
 {
     char local[ENDPOINT_BYTES], remote[ENDPOINT_BYTES], line[LINE_BYTES];
-    uid_t user = NO_USER;
+    uid_t user = PEER_USER_UNKNOWN;
     FILE *file = fopen(is_ipv4 ? "/proc/net/tcp" : "/proc/net/tcp6", "re");
     if (!file)
-        return NO_USER;
+        return PEER_USER_UNKNOWN;
     format_endpoint(peer, is_ipv4, local);
     format_endpoint(own, is_ipv4, remote);
-    while (user == NO_USER && fgets(line, sizeof line, file)) {
+    while (user == PEER_USER_UNKNOWN && fgets(line, sizeof line, file)) {
         char *columns[COLUMNS], *rest = NULL;
         size_t count = 0;
         while (count < COLUMNS && (columns[count] = strtok_r(count ? NULL : line, " \n", &rest)))
@@ -111,17 +110,17 @@ static bool maps_all_users(void)
     return maps_all;
 }
 
-bool peer_is_same_user(int fd)
+uid_t peer_user_id(int fd)
 {
     union address peer_name = {0}, own_name = {0};
     if (getpeername(fd, &peer_name.any, &(socklen_t){sizeof peer_name}) != 0 ||
         getsockname(fd, &own_name.any, &(socklen_t){sizeof own_name}) != 0)
-        return false;
+        return PEER_USER_UNKNOWN;
     const struct sockaddr_in6 peer = to_ipv6(&peer_name), own = to_ipv6(&own_name);
     uid_t user = query_sock_diag(&peer, &own);
-    if (user == NO_USER && IN6_IS_ADDR_V4MAPPED(&peer.sin6_addr))
+    if (user == PEER_USER_UNKNOWN && IN6_IS_ADDR_V4MAPPED(&peer.sin6_addr))
         user = search_proc(&peer, &own, true);
-    if (user == NO_USER)
+    if (user == PEER_USER_UNKNOWN)
         user = search_proc(&peer, &own, false);
-    return user == geteuid() && (user != OVERFLOW_USER || maps_all_users());
+    return user != OVERFLOW_USER || maps_all_users() ? user : PEER_USER_UNKNOWN;
 }
