@@ -148,7 +148,7 @@ func marshalValue(value any, isStrict bool) ([]byte, error) {
 type valueWalk struct {
 	// Literals of large numbers, and of negative zero. json.Marshal writes such floats like integers, with digits that other languages would take as exact.
 	floats, integers map[string]bool
-	// If isStrict is set, an unexported field that holds data is an error.
+	// If isStrict is set, an unexported or hidden field that holds data is an error.
 	isStrict bool
 	// needsScan is set by the walk if it cannot vouch for the text, because a part supplies its own or is deeply nested.
 	needsScan bool
@@ -294,7 +294,9 @@ func (w *valueWalk) check(v reflect.Value, depth int) (err error) {
 			err = w.check(entry.Value(), depth)
 		}
 	case reflect.Struct:
-		err = w.checkFields(v, depth)
+		if err = w.checkFields(v, depth); err == nil && w.isStrict {
+			err = checkHiddenFields(v)
+		}
 	default:
 		w.recordNumber(v)
 	}
