@@ -206,6 +206,10 @@ describe("plug-ins", () => {
                 const store = newKeyvStore(grid.dict("pages"));
                 assert.ok(new Version({store, namespace: "shop"}));
                 assert.throws(() => new Version({store, namespace: "blog"}), /a KeyvMcomp for each Keyv/);
+                const [shared, renamed] = [newKeyvStore(grid.dict("pages")), newKeyvStore(grid.dict("pages"))];
+                assert.ok(new Version({store: shared}));
+                assert.throws(() => new Version({store: shared, namespace: "blog"}), /a KeyvMcomp for each Keyv/);
+                Object.assign(new Version({store: renamed}), {namespace: "blog"}); // as Cacheable does
             }
         }),
     );

@@ -45,7 +45,8 @@ export class KeyvMcomp extends EventEmitter {
     private readonly open: () => Promise<Dictionary>;
     private readonly breaker: Breaker | undefined;
     private readonly timeoutMs: number | undefined;
-    private isKeyv6 = false;
+    private keyv6Count = 0; // how many Keyvs of version 6 or later use this store
+    private firstListeners: number | undefined; // the number of error listeners when the namespace was first set
 
     constructor(dictionary: DictionarySource, options: KeyvMcompOptions = {}) {
         super();
@@ -61,19 +62,23 @@ export class KeyvMcomp extends EventEmitter {
         return this.ownNamespace;
     }
 
-    /** A second Keyv would take over the first one's store, so only Keyv's default, "keyv", can be replaced. */
+    /** A second Keyv would take over the first one's store, so only a default can be replaced, and only by the Keyv
+     *  that has set it, as Cacheable does. Each Keyv adds an error listener before it sets the namespace. */
     set namespace(namespace: string | undefined) {
-        if (this.ownNamespace && this.ownNamespace !== "keyv" && namespace !== this.ownNamespace)
+        this.firstListeners ??= this.listenerCount("error");
+        const isDefault = !this.ownNamespace || this.ownNamespace === "keyv",
+            isShared = this.keyv6Count > 1 || this.listenerCount("error") > this.firstListeners;
+        if (namespace !== this.ownNamespace && (!isDefault || isShared))
             throw new TypeError(
-                `this store already serves the namespace ${this.ownNamespace}: create a KeyvMcomp for each Keyv`,
+                `this store already serves the namespace ${this.ownNamespace ?? "of another Keyv"}: create a KeyvMcomp for each Keyv`,
             );
         this.ownNamespace = namespace;
     }
 
-    /** Keyv reads this from version 6 on, which is the only sign of its version that a store gets. Without
+    /** Each Keyv reads this once from version 6 on, which is the only sign of its version that a store gets. Without
      *  capabilities, it passes relative times to live, as earlier versions do. */
     get capabilities(): undefined {
-        this.isKeyv6 = true;
+        this.keyv6Count++;
         return undefined;
     }
 
@@ -156,7 +161,7 @@ export class KeyvMcomp extends EventEmitter {
     // eslint-disable-next-line @typescript-eslint/no-explicit-any -- no other type satisfies both versions
     async deleteMany(keys: string[]): Promise<any> {
         const stored = [...new Set(keys)].map((key) => this.toKey(key)); // checks all keys before any is deleted
-        if (this.isKeyv6) return await Promise.all(keys.map((key) => this.delete(key)));
+        if (this.keyv6Count > 0) return await Promise.all(keys.map((key) => this.delete(key)));
         return await this.write(
             stored,
             async (cache, options) => (await cache.deleteMany(stored, options)) === stored.length,
@@ -169,7 +174,7 @@ export class KeyvMcomp extends EventEmitter {
         const dictionary = await this.open(),
             prefix = prefixOf(this.namespace),
             keys: string[] = [];
-        if (!prefix && !this.isKeyv6) return await dictionary.clear();
+        if (!prefix && this.keyv6Count === 0) return await dictionary.clear();
         for await (const key of dictionary.keys({prefix})) {
             if (!prefix && hasPrefix(key)) continue;
             if (keys.push(key) === CLEAR_KEYS) await dictionary.deleteMany(keys.splice(0));
