@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
+import signal
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -38,6 +39,7 @@ class Barriers(unittest.TestCase):
     def setUpClass(cls):
         cls.real = cls.enterClassContext(real.Grid(segment_size="4MiB"))
         cls.grid = cls.enterClassContext(mcomp.Grid(cls.real.config, timeout=PATIENCE_S))
+        cls.enterClassContext(mock.patch.object(barriers, "GRACE_S", PATIENCE_S))
         cls.threads = cls.enterClassContext(ThreadPoolExecutor(6))
 
     def create(self, parties):
@@ -132,6 +134,68 @@ class Barriers(unittest.TestCase):
 
         with mock.patch.object(barriers, "CONFIRM_S", 0.1):
             asyncio.run(use())
+
+    def test_a_name_for_each_step_does_not_fill_the_directory(self):
+        def pass_steps(_):
+            return [self.grid.barrier(f"step-{step}", 2, PATIENCE_S).wait() for step in range(30)]
+
+        with mock.patch.object(barriers, "KEPT_BARRIERS", 2):
+            idle, busy, broken = (self.grid.barrier(name, 2, PATIENCE_S) for name in ("idle", "busy", "broken"))
+            broken.abort()
+            waiting = self.threads.submit(busy.wait)
+            wait_until(lambda: busy.n_waiting == 1, what="the party")
+            self.assertEqual(list(map(sum, zip(*self.threads.map(pass_steps, range(2))))), [1] * 30)
+        names = {info.name for info in self.grid.regions()}
+        self.assertLessEqual(sum(name.startswith("step-") for name in names), 4)
+        self.assertEqual(names & {"idle.barrier", "broken.barrier"}, {"broken.barrier"})
+        self.assertEqual(busy.wait() + waiting.result(), 1)
+        self.assertEqual(sum(self.threads.map(lambda _: idle.wait(), range(2))), 1)
+
+    def test_a_party_whose_round_has_passed_needs_no_region(self):
+        barrier, await_step = self.create(2), barriers.BarrierBase._await_step
+
+        def drop_before_the_result(party, region, state, *others):
+            if state.step % 2:
+                wait_until(lambda: barrier._run(region.load())[0].step > state.step, what="the round")
+                barrier._run(region.drop_if_idle())
+            return await_step(party, region, state, *others)
+
+        with (
+            mock.patch.object(barriers.BarrierBase, "_await_step", drop_before_the_result),
+            mock.patch.object(barriers, "CONFIRM_S", PATIENCE_S),
+        ):
+            self.assertEqual(sum(self.threads.map(lambda _: barrier.wait(), range(2))), 1)
+        self.assertRaises(mcomp.NotFound, self.grid.region, barrier._spec.name)
+
+    def test_a_restarted_party_repeats_its_round(self):
+        barrier = self.create(2)
+        for number in 7, 8:
+            self.assertEqual(sum(self.threads.map(lambda _, n=number: barrier.wait(round=n), range(2))), 1)
+        ahead, restarted = self.threads.submit(barrier.wait, round=9), self.create(2)
+        wait_until(lambda: barrier.n_waiting == 1, what="the party")
+        self.assertIsNone(restarted.wait(round=8))
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "round 8 or 9, or call reset", restarted.wait, round=7)
+        self.assertFalse(ahead.done())
+        self.assertEqual(restarted.wait(round=9) + ahead.result(), 1)
+        barrier.reset()
+        behind = self.threads.submit(restarted.wait, round=0)  # the other party had passed it before the reset
+        wait_until(lambda: barrier.n_waiting == 1, what="the party")
+        ahead = self.threads.submit(barrier.wait, round=1)
+        self.assertIsNone(behind.result())
+        self.assertEqual(restarted.wait(round=1) + ahead.result(), 1)
+        self.assertRaises(mcomp.InvalidArgument, barrier.wait, round=-1)
+        self.assertRaises(TypeError, barrier.wait, round="1")
+
+    def test_a_wait_ends_while_the_node_hangs(self):
+        with real.Grid(nodes=1) as servers, mcomp.Grid(servers.config, timeout=10 * PATIENCE_S) as grid:
+            barrier = grid.barrier("round", 2)
+            servers.servers[0].kill(signal.SIGSTOP)
+            try:
+                with mock.patch.object(barriers, "GRACE_S", 0.01):
+                    error = self.threads.submit(barrier.wait, 0.01).exception(PATIENCE_S)
+            finally:
+                servers.servers[0].kill(signal.SIGCONT)
+            self.assertIsInstance(error, mcomp.Error)
 
     def test_wrong_arguments(self):
         self.assertEqual(self.grid.barrier("alone", 1).wait(), 0)

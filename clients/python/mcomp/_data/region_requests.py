@@ -168,6 +168,11 @@ def drop(options: Options, name: str) -> Steps[None]:
     yield from _drop_parts(options, regions.check_name(name), "region")
 
 
+def drop_exactly(options: Options, info: RegionInfo) -> Steps[None]:
+    """Drops this region, but no later one with its name."""
+    yield from _send(options, wire.DROP_REGION, {"region": region_key(info)}, info.length)
+
+
 def drop_as(options: Options, name: str, kind: str) -> Steps[None]:
     """Drops a dictionary, if it exists, as a "cache", "limiter" or "table". Raises FailedPrecondition if it holds other
     data."""
