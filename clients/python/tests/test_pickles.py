@@ -26,7 +26,7 @@ class Pickles(unittest.TestCase):
         cls.array = grid.create_region("array", shape=(2, 1), dtype="f4").array()
         entries = grid.dict("entries")
         # each with a key
-        cls.others = (entries, "key"), (entries.cached(0), "key"), (grid.cache("cache", "1MiB"), "key")
+        cls.others = (entries, "key"), (entries.cached(0), "key"), (grid.table("table", 1), 7)
         cls.all = (cls.array, 1), *cls.others
 
     def assert_same_data(self, handle, other, key):
@@ -61,7 +61,12 @@ class Pickles(unittest.TestCase):
         async def main():
             async with mcomp.aio.Grid(self.real.config, timeout=PATIENCE_S) as grid:
                 entries = grid.dict("entries")
-                for handle in entries, entries.cached(1), (await grid.region("array")).array():
+                for handle in (
+                    entries,
+                    entries.cached(1),
+                    await grid.table("table"),
+                    (await grid.region("array")).array(),
+                ):
                     for save in pickle.dumps, copy.copy, copy.deepcopy:
                         self.assertRaises(TypeError, save, handle)
                     for data in pickle.dumps(handle.shared()), ForkingPickler.dumps(handle):

@@ -226,7 +226,7 @@ class Model(TableCase):
         children = [multiprocessing.get_context("fork").Process(target=table.add_at, args=(ids, 1)) for _ in range(2)]
         for child in children:
             child.start()
-        pickle.loads(pickle.dumps(table)).add_at(ids, 1)
+        pickle.loads(pickle.dumps(table.shared())).add_at(ids, 1)
         for child in children:
             child.join()
         assert_array_equal(table[ids], 3)

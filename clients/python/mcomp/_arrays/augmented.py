@@ -21,3 +21,18 @@ def is_augmented_assignment() -> bool:
     while not code[at]:  # an inline cache of the instruction
         at -= 2
     return code[at] in _SUBSCRIPTS and code[at - 2 : at] in _DUPLICATES
+
+
+def refuse_compiled_assignment() -> None:
+    """Raises RuntimeError within torch.compile(). It rewrites the instructions, so that an augmented assignment looks
+    like a plain one."""
+    torch = sys.modules.get("torch")
+    if (
+        torch is not None
+        and "torch._dynamo" in sys.modules
+        and torch._C._dynamo.eval_frame.get_eval_frame_callback() is not None
+    ):
+        raise RuntimeError(
+            "within torch.compile(), an assignment like x[i] += 1 would lose concurrent updates: move it to a function "
+            "with @torch.compiler.disable"
+        )

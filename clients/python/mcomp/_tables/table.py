@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from .._arrays.augmented import is_augmented_assignment
+from .._arrays.augmented import is_augmented_assignment, refuse_compiled_assignment
 from .._base.handle import Handle
 from .._base.units import Duration
 from .._data.driver import Steps
@@ -61,7 +61,6 @@ class _TableBase(Handle):
         "a pickle or copy of an mcomp table would have no rows: keep them with table.export() or a snapshot, "
         "or pass table.shared() to the workers of joblib, Ray or dask"
     )
-    _is_shared = True
 
     def __init__(self, parts: TableParts, optimizer: Optimizer | None) -> None:
         super().__init__()
@@ -207,6 +206,7 @@ class Table(_TableBase):
 
     def __setitem__(self, ids: Any, rows: Any) -> None:
         if not isinstance(rows, _PendingChange):
+            refuse_compiled_assignment()
             self.put(_check_index(ids), rows)
 
     def __delitem__(self, ids: Any) -> None:
