@@ -3687,7 +3687,8 @@ func (x *pbNewRegionEpoch) GetLength() uint64 {
 
 type pbNewRegionEpochResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	RegionEpoch   uint64                 `protobuf:"fixed64,1,opt,name=region_epoch,json=regionEpoch,proto3" json:"region_epoch,omitempty"`
+	RegionEpoch   uint64                 `protobuf:"fixed64,1,opt,name=region_epoch,json=regionEpoch,proto3" json:"region_epoch,omitempty"` // as in HelloResult
+	IsViewed      bool                   `protobuf:"varint,2,opt,name=is_viewed,json=isViewed,proto3" json:"is_viewed,omitempty"`           // a program has mapped some of the bytes and cannot notice a drop, so do not reuse them yet. False if `length` is 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3727,6 +3728,13 @@ func (x *pbNewRegionEpochResult) GetRegionEpoch() uint64 {
 		return x.RegionEpoch
 	}
 	return 0
+}
+
+func (x *pbNewRegionEpochResult) GetIsViewed() bool {
+	if x != nil {
+		return x.IsViewed
+	}
+	return false
 }
 
 // Finds a region, and the other parts if it is part 0 of a dictionary, in one generation of the directory. A name that the user may not see finds nothing.
@@ -14931,9 +14939,10 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\x11ImpersonateResult\"B\n" +
 	"\x0eNewRegionEpoch\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\x04R\aaddress\x12\x16\n" +
-	"\x06length\x18\x02 \x01(\x04R\x06length\"9\n" +
+	"\x06length\x18\x02 \x01(\x04R\x06length\"V\n" +
 	"\x14NewRegionEpochResult\x12!\n" +
-	"\fregion_epoch\x18\x01 \x01(\x06R\vregionEpoch\"2\n" +
+	"\fregion_epoch\x18\x01 \x01(\x06R\vregionEpoch\x12\x1b\n" +
+	"\tis_viewed\x18\x02 \x01(\bR\bisViewed\"2\n" +
 	"\x06LookUp\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05probe\x18\x02 \x01(\bR\x05probe\"\x81\x01\n" +

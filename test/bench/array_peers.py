@@ -11,7 +11,7 @@ from client_programs import STEADY_HEAP, run
 from measure import TOP, find_server, install, tool
 
 # NumPy is among them because numpy.add.at(), which Ray's actors use, was ten times as slow before 1.25.
-PACKAGES = ("ray==2.61.0", "numpy>=2.5", "redis[hiredis]", "protobuf", "crc32c")
+PACKAGES = ("ray==2.61.0", "numpy>=2.6", "redis[hiredis]", "protobuf", "crc32c")
 
 
 def install_peers() -> str:

@@ -418,9 +418,9 @@ class Arrays(unittest.TestCase):
         self.assertIn("arrays need numpy", done.stdout)
 
     def test_an_old_numpy_is_refused(self):
-        program = "import numpy; numpy.__version__ = '2.4.3'; import mcomp; mcomp.GridArray"
+        program = "import numpy; numpy.__version__ = '2.5.3'; import mcomp; mcomp.GridArray"
         done = subprocess.run([sys.executable, "-c", program], cwd=support.PACKAGE, capture_output=True, text=True, check=False)
-        self.assertIn("ImportError: arrays need numpy 2.5 or later, not 2.4.3", done.stderr)
+        self.assertIn("ImportError: arrays need numpy 2.6 or later, not 2.5.3", done.stderr)
 
 
 if __name__ == "__main__":

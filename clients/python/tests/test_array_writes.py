@@ -182,7 +182,38 @@ class Writes(unittest.TestCase):
         array = self.share(np.arange(4))
         for local in np.asarray(array), np.asarray(array, array.dtype), np.asarray(array.flat):
             self.assertRaisesRegex(ValueError, "read-only", local.fill, 0)
+            self.assertRaisesRegex(ValueError, "read-only", np.add.at, local, [1], 1)
         self.assert_like_numpy(np.ones(4), "x = np.array(a); x += 1", "x = np.asarray(a, 'f4'); x += 1")
+
+    def test_one_element_overflows_like_a_scalar(self) -> None:
+        def apply(array, operation, value, over):
+            with warnings.catch_warnings(record=True) as caught, np.errstate(over=over):
+                warnings.simplefilter("always")
+                try:
+                    exec(f"array[1] {operation} value", {"array": array, "value": value})  # pylint: disable=exec-used
+                except (OverflowError, FloatingPointError) as error:
+                    return type(error), array[1]
+            return [str(one.message) for one in caught], array[1]
+
+        for dtype in "u1", "i4", "i8", "u8", ">i8":
+            shared, limits = self.share(np.zeros(2, dtype)), np.iinfo(dtype)
+            for old, operation in (limits.max, "+="), (limits.min, "-="), (limits.max, "*="), (7, "-="):
+                for value, over in itertools.product((2, np.int64(2), np.uint8(2), True), ("warn", "raise")):
+                    local = np.array([0, old], dtype)
+                    shared[...] = local
+                    with self.subTest(dtype=dtype, old=old, operation=operation, value=value, over=over):
+                        self.assertEqual(apply(shared, operation, value, over), apply(local, operation, value, over))
+
+    def test_xarray_loses_no_update(self) -> None:
+        array = self.share(np.zeros((2, 2)))
+        labelled = array.to_xarray(dims=("x", "y"))
+        for key in [0], np.array([True, False]), ([0], 1), {"x": [0, 1], "y": [1]}:
+            with self.assertRaisesRegex(ValueError, "read-only"):
+                labelled[key] += 1
+        labelled[[1]] = 5
+        labelled[0] += 1
+        labelled[0, 0] += 1
+        self.assertEqual(array.read().tolist(), [[2, 1], [5, 5]])
 
     def test_strides_describe_the_copy(self) -> None:
         program = "c = a[:, 0]; x = np.lib.stride_tricks.as_strided(c, (3, 2), c.strides * 2)"

@@ -10,17 +10,22 @@ import multiprocessing
 import os
 import pathlib
 import signal
+import subprocess
+import sys
 import threading
 import unittest
 import unittest.mock
 from collections.abc import Callable
 from typing import Any, ClassVar
 
-import support  # noqa: F401
+import support
 from lib import case, txn, wire
 from lib import grid as real
+from lib.direct_reads import suspended
 from lib.journaled import Journaled
+from lib.memory_loss import lose_memory
 from lib.pairs import segment_data
+from lib.snapshots import take
 from lib.waiting import PATIENCE_S, wait_until
 
 import numpy as np
@@ -145,6 +150,52 @@ class DirectReads(unittest.TestCase):
 
         asyncio.run(use())
 
+    def test_the_memory_of_a_hung_server_is_not_read(self):
+        self.table.read()
+        with suspended(self.real, hangs=True), unittest.mock.patch.object(self.grid._options, "timeout", 0.01):
+            for name, read in READS.items():
+                with self.subTest(name), self.assertRaises((mcomp.TimedOut, mcomp.Unavailable)):
+                    read(self.table)
+
+    def test_a_view_never_shows_another_region(self):
+        view = self.table[:100].memory()[5:]
+        self.other.drop_region("table")
+        self.assertRaises(mcomp.NotFound, self.table.read)
+        self.other.create_region("small", shape=100, dtype="i8").array()[...] = 7
+        self.assertRaises(mcomp.ResourceExhausted, self.other.create_region, "table", self.table.nbytes)
+        self.assertEqual(view.sum(), view.size)
+        del view
+        self.assertFalse(any(self.other.create_region("table", self.table.nbytes).read()))
+
+    def test_a_view_keeps_its_contents_while_its_node_has_lost_them(self):
+        with (
+            real.Grid(nodes=2, snapd=True) as servers,
+            mcomp.Grid(servers.config, timeout=PATIENCE_S) as grid,
+        ):
+            array = grid.create_region("array", shape=8, dtype="i8", node=0).array()
+            array[...] = 1
+            view = array.memory()
+            take(servers)
+            array[...] = 2
+            lose_memory(servers, 0, 1)
+            servers.start(0)  # it restores the snapshot once the other runs
+            grid.status(0)
+            self.assertEqual(view[0], 2)
+            servers.start(1)
+            self.assertEqual(array[0], 1)
+            wait_until(lambda: view[0] == 1, what="the restored contents")
+
+    def test_without_ctypes_the_server_is_asked(self):
+        program = "import sys; sys.modules['_ctypes'] = None; import mcomp; print(mcomp.Grid(sys.argv[1], timeout=240).region('table').read(0, 1))"
+        done = subprocess.run(
+            [sys.executable, "-c", program, self.real.config],
+            cwd=support.PACKAGE,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        self.assertEqual((done.stdout, done.stderr), ("b'\\x01'\n", ""))
+
     def test_a_view_survives_deleted_files(self):
         view = self.table[:100].memory()
         for path in glob.glob(f"/dev/shm/mcomp.{self.real.name}.0*"):
@@ -191,17 +242,8 @@ class Journal(unittest.TestCase):
     @contextlib.contextmanager
     def suspended(self, client):
         """Suspends the servers, so that every request of this client times out."""
-        servers = self.real.servers.values()
-        for server in servers:
-            server.kill(signal.SIGSTOP)
-        try:
-            for server in servers:
-                os.waitid(os.P_PID, server.pid, os.WSTOPPED)
-            with unittest.mock.patch.object(client._options, "timeout", 0.01):
-                yield
-        finally:
-            for server in servers:
-                server.kill(signal.SIGCONT)
+        with suspended(self.real), unittest.mock.patch.object(client._options, "timeout", 0.01):
+            yield
 
     def find_direct_ways(self, row):
         """Returns the ways that can read this row while the servers are suspended."""

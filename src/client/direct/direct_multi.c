@@ -61,7 +61,7 @@ static bool copy_consistently(struct range_group *group)
     uint64_t allowed = atomic_load_explicit(&reader->allowed, memory_order_acquire);
     for (unsigned tries = ATTEMPTS_MAX; tries > 0; tries--) {
         bool same = true;
-        if (!reader_server_is_alive(reader))
+        if (!reader_server_is_alive(reader) || reader_server_hangs(reader))
             return false;
         copy_fence_after_loads();
         for (struct group_entry *entry = group->entries; entry < group->entries + group->count; entry++) {

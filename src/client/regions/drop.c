@@ -114,12 +114,14 @@ enum mcomp_status region_clear_dropped(const struct region_call *call, const str
     enum mcomp_status status = MCOMP_OK;
     for (size_t i = 0; i < directory->count && status == MCOMP_OK; i++) {
         const struct region_entry *entry = &directory->entries[i];
-        bool removed = false;
+        bool removed = false, is_viewed = false;
         if (entry->state != REGION_DROPPED || (id != 0 && entry->info.id != id))
             continue;
         status = region_check_reachable(call, entry);
         if (status == MCOMP_OK)
-            status = region_renew_epochs(call, entry->info.address, entry->info.bytes);
+            status = region_renew_epochs_for_drop(call, entry->info.address, entry->info.bytes, &is_viewed);
+        if (is_viewed) /* the next client that needs the space tries again */
+            continue;
         if (status == MCOMP_OK)
             status = clear_region(call, directory, entry, &removed);
         if (status == MCOMP_OK && !removed)

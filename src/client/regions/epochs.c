@@ -16,13 +16,20 @@
 
 /* ---- invalidating handles ---- */
 
-enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t address, uint64_t bytes)
+enum mcomp_status region_renew_epochs_for_drop(const struct region_call *call, uint64_t address, uint64_t bytes,
+                                               bool *is_viewed)
 {
     uint64_t segment = mcomp_segment_size(call->grid);
     enum mcomp_status status = region_check_progress(call, address, bytes);
     for (uint64_t node = address / segment; status == MCOMP_OK && node <= (address + bytes - 1) / segment; node++)
-        status = region_io_renew_epoch(call->grid, (uint32_t)node, address, bytes, call->timeout_ms, call->error);
+        status =
+            region_io_renew_epoch(call->grid, (uint32_t)node, address, bytes, is_viewed, call->timeout_ms, call->error);
     return status;
+}
+
+enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t address, uint64_t bytes)
+{
+    return region_renew_epochs_for_drop(call, address, bytes, NULL);
 }
 
 /* ---- validating handles ---- */

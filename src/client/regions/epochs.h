@@ -9,6 +9,10 @@
  *  those of the connection. */
 MUST_CHECK enum mcomp_status region_renew_epochs(const struct region_call *call, uint64_t address, uint64_t bytes);
 
+/** Like region_renew_epochs(). Sets *is_viewed if a program has a view of the range, which must then stay as it is. */
+MUST_CHECK enum mcomp_status region_renew_epochs_for_drop(const struct region_call *call, uint64_t address,
+                                                          uint64_t bytes, bool *is_viewed);
+
 /** Fetches a node's epoch, then verifies that the region still exists. Errors: NOT_FOUND; those of the connection. */
 MUST_CHECK enum mcomp_status region_confirm_node(struct mcomp_region *region, uint32_t node, uint32_t timeout_ms,
                                                  struct mcomp_error *error);

@@ -37,9 +37,17 @@ bool region_io_has_lost_direct_reads(const struct mcomp *grid, uint32_t node, co
     return verified != 0 && verified != local_epoch(grid, node);
 }
 
+struct epoch_outputs {
+    _Atomic uint64_t *epoch;
+    bool *is_viewed;
+};
+
 static bool handle_new_epoch(const struct query *query, const Mcomp__V1__Response *response)
 {
-    atomic_store((_Atomic uint64_t *)query->arg, response->new_region_epoch->region_epoch);
+    const struct epoch_outputs *outputs = query->arg;
+    atomic_store(outputs->epoch, response->new_region_epoch->region_epoch);
+    if (outputs->is_viewed && response->new_region_epoch->is_viewed)
+        *outputs->is_viewed = true;
     return true;
 }
 
@@ -50,19 +58,19 @@ enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, uint3
 }
 
 enum mcomp_status region_io_renew_epoch(struct mcomp *grid, uint32_t node, uint64_t address, uint64_t bytes,
-                                        uint32_t timeout_ms, struct mcomp_error *error)
+                                        bool *is_viewed, uint32_t timeout_ms, struct mcomp_error *error)
 {
     Mcomp__V1__NewRegionEpoch request = MCOMP__V1__NEW_REGION_EPOCH__INIT;
     request.address = address;
     request.length = bytes;
-    return call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch, &grid->region_epochs[node],
-                     timeout_ms, error);
+    return call_node(grid, WIRE_OP_NEW_REGION_EPOCH, node, &request, handle_new_epoch,
+                     &(struct epoch_outputs){&grid->region_epochs[node], is_viewed}, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_region_doubt(struct mcomp *grid, uint32_t node, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_error local_error;
-    return region_io_renew_epoch(grid, node, 0, 0, timeout_ms, error ? error : &local_error);
+    return region_io_renew_epoch(grid, node, 0, 0, NULL, timeout_ms, error ? error : &local_error);
 }
 
 /* ---- deadlines ---- */

@@ -52,10 +52,11 @@ bool region_io_has_lost_direct_reads(const struct mcomp *grid, uint32_t node, co
 MUST_CHECK enum mcomp_status region_io_fetch_epoch(struct mcomp *grid, uint32_t node, uint32_t timeout_ms,
                                                    struct mcomp_error *error);
 
-/** Makes a node start a new epoch for its share of a range, or for all its memory if `bytes` is 0. Errors:
- *  PERMISSION_DENIED; those of the connection. */
+/** Makes a node start a new epoch for its share of a range, or for all its memory if `bytes` is 0. Sets
+ *  *is_viewed, unless that is NULL, if a program has a view of the range. Errors: PERMISSION_DENIED; those of the
+ * connection. */
 MUST_CHECK enum mcomp_status region_io_renew_epoch(struct mcomp *grid, uint32_t node, uint64_t address, uint64_t bytes,
-                                                   uint32_t timeout_ms, struct mcomp_error *error);
+                                                   bool *is_viewed, uint32_t timeout_ms, struct mcomp_error *error);
 
 /** Tries a direct read. `epoch` is that of the node with the first byte. Returns false if a request is needed. */
 bool region_io_read_direct(struct mcomp *grid, uint64_t address, void *buffer, uint64_t length,

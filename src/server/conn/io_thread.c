@@ -16,8 +16,9 @@
 #define DRAIN_NS 5000000000u /* Time that a stopping server gives clients to read their replies. */
 #define DRAIN_TICK_S 0.02    /* Tick interval while stopping. */
 #define TICK_S 1.
-#define DELAY_SAMPLE_S 0.1 /* Sampling interval for the scheduling delay. */
-#define RECLAIM_S 0.05     /* Interval for reclaiming buffers. */
+#define DIRECT_READS_NS UINT64_C(5000000000) /* How long after the last tick programs may still read directly. */
+#define DELAY_SAMPLE_S 0.1                   /* Sampling interval for the scheduling delay. */
+#define RECLAIM_S 0.05                       /* Interval for reclaiming buffers. */
 
 /* ---- called by other threads ---- */
 
@@ -225,6 +226,7 @@ static void tick_cb(struct ev_loop *loop, ev_timer *watcher, int events UNUSED)
     measure_delay(io, now_ns);
     (void)log_limit_tick(&io->log_limit, "conn");
     segment_set_time(io->server->node.segment, (time_t)ev_now(loop));
+    segment_extend_reading(io->server->node.segment, now_ns + DIRECT_READS_NS);
     if (io->server->journal.writer)
         journal_writer_check_disk(io->server->journal.writer);
     if (io->index == 0 && !io->draining)
@@ -329,6 +331,7 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     io->executor = (struct executor){.node = &server->node, .writer = index, .arena = &io->arena, .stats = &io->stats};
     io->index = index;
     atomic_init(&io->ticked_ns, clock_mono_ns());
+    segment_extend_reading(server->node.segment, clock_mono_ns() + DIRECT_READS_NS);
     io->loop = ev_loop_new(EVFLAG_AUTO);
     io->in = alloc_buffer(IO_IN_BYTES + WIRE_SHORT_REQUEST_BYTES);
     io->out = alloc_buffer(IO_OUT_BYTES + IO_SPARE_BYTES);

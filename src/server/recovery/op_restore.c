@@ -97,6 +97,7 @@ enum execute_result run_new_region_epoch(const struct executor *executor, const 
     else
         restore_gate_renew_region_epoch(node->gate);
     result.region_epoch = segment_region_epoch(node->segment);
+    result.is_viewed = length && segment_is_viewed(node->segment, offset, length);
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_NEW_REGION_EPOCH, &result);
 }
 

@@ -48,10 +48,15 @@ bool object_lock(int fd, int byte, bool *held)
     return by_reader;
 }
 
+bool object_range_is_locked(int fd, uint64_t start, uint64_t length)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = (off_t)start, .l_len = (off_t)length};
+    return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+}
+
 bool object_is_locked(int fd, int byte)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
-    return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    return object_range_is_locked(fd, (uint64_t)byte, 1);
 }
 
 bool object_process_is_here(uint32_t pid)

@@ -40,12 +40,15 @@ void object_name(char name[OBJECT_NAME_BYTES], const char *grid, uint32_t node, 
 #define OBJECT_LOCK_SERVING 2 /* a server that serves the bytes has it, and one that only keeps a copy has not */
 /* Byte 3 is reserved, because snapshot processes of 0.9 lock it. */
 #define OBJECT_LOCK_VIEW 4    /* a read lock of a program that looks at the data without validating it */
+#define OBJECT_LOCK_VIEWED_DATA 4096 /* such a program also locks the offsets of the viewed region in the node's data, plus this */
 
 /** Take one of them on an open object, for as long as it is open. False when another process has it, with errno EAGAIN. *held: the lock is ours; it is not
  *  if somebody who only reads is in the way (true is returned). held may be NULL. */
 bool object_lock(int fd, int byte, bool *held);
 /** Does some process have it, other than through this descriptor? */
 bool object_is_locked(int fd, int byte);
+/** Like object_is_locked(), for any byte of a nonempty range. */
+bool object_range_is_locked(int fd, uint64_t start, uint64_t length);
 
 /** For messages: does the process with this number, which holds a lock of an object that we have not, run where we see it? Containers have numbers of
  *  their own, so it does not if the number is our own, or nobody's. */

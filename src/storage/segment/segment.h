@@ -175,6 +175,10 @@ struct segment_info segment_info(const struct segment *segment);
 uint64_t segment_size(const struct segment *segment);
 /** What readers in other processes find in layout_reading.allowed while they may read: now, or when a restore is over. Any thread. */
 uint64_t segment_reading(const struct segment *segment);
+/** Lets readers in other processes read until this time of CLOCK_MONOTONIC. Any thread. */
+void segment_extend_reading(const struct segment *segment, uint64_t until_ns);
+/** Returns true if a program has a view of any byte in this nonempty range, which it reads without validation. Any thread. */
+bool segment_is_viewed(const struct segment *segment, uint64_t offset, uint64_t length);
 
 /** HelloResult.region_epoch: another number after segment_renew_region_epoch(), each start of a server, and each restore; the numbers of another segment
  *  differ. Readers in other processes notice it, too. Any thread. */

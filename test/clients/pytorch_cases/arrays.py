@@ -101,6 +101,25 @@ class Arrays(GridCase):
             )
             torch.testing.assert_close(torch.cat([batch["row"] for batch in loader]), self.expected)
 
+    def test_compiled_code_loses_no_update(self):
+        counts = self.array.grid.create_region("counts", shape=4, dtype="i8").array()
+        table = self.array.grid.table("counts", 1)
+
+        def count(x):
+            counts[0] += 1
+            return x + 1
+
+        def assign(x):
+            table[7] = 1
+            return x + 1
+
+        for function in count, assign:
+            with self.assertRaisesRegex(RuntimeError, "torch.compiler.disable"):
+                torch.compile(function, backend="eager")(torch.ones(1))
+            uncompiled = torch.compiler.disable(function)
+            torch.compile(lambda x, call=uncompiled: call(x) + 1, backend="eager")(torch.ones(1))
+        self.assertEqual((counts[0], table[7].tolist()), (1, [1]))
+
     def test_a_saved_tensor_has_the_data(self):
         self.assertRaisesRegex(TypeError, "no data", torch.save, self.array, io.BytesIO())
         torch.save({"a": torch.tensor(self.array)}, file := io.BytesIO())

@@ -5,18 +5,17 @@ the server."""
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import random
 import shutil
 import signal
 import unittest
-from collections.abc import Iterator
 from typing import Any
 
 from lib import case
 from lib.c_client import DEADLINE_EXCEEDED, INVALID_ARGUMENT, OK, OUT_OF_RANGE, UNAVAILABLE, WORD, Client
+from lib.direct_reads import suspended
 from lib.grid import SHARED_MEMORY, Grid, sanitized
 from lib.memory_loss import lose_memory, start_on_new_machine
 from lib.snapshots import directory, take
@@ -30,18 +29,6 @@ K = 1 << 20
 def read_count(grid: Grid) -> int:
     """Returns the number of reads that node 0 has served."""
     return int(json.loads(grid.mcomp("status", "--json").stdout)[0]["read"]["count"])
-
-
-@contextlib.contextmanager
-def suspended(grid: Grid) -> Iterator[None]:
-    """Suspends all servers for the duration of the block."""
-    for server in grid.servers.values():
-        server.kill(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for server in grid.servers.values():
-            server.kill(signal.SIGCONT)
 
 
 @unittest.skipIf(sanitized(), "Python cannot load a library with sanitizers")
@@ -120,6 +107,21 @@ class DirectReads(unittest.TestCase):
                 self.assertEqual(client.read_many([(0, 8), (4, 4)]), [data, data[4:]])
                 with suspended(grid):
                     self.assertEqual(client.read_many([(0, 8), (4, 4)], SHORT_MS), [data, data[4:]])
+
+    def test_the_memory_of_a_hung_server_is_not_read(self) -> None:
+        grid = self.grid()
+        with Client(grid) as client:
+            client.read(0)
+            self.assertTrue(client.is_local())
+            with suspended(grid, hangs=True):
+                self.assertIn(client.read(0, timeout_ms=SHORT_MS), (DEADLINE_EXCEEDED, UNAVAILABLE))
+                self.assertIn(client.read_many([(0, 8), (4, 4)], SHORT_MS), (DEADLINE_EXCEEDED, UNAVAILABLE))
+
+            def reads_directly() -> bool:
+                before = read_count(grid)
+                return client.read(0) == bytes(8) and read_count(grid) == before
+
+            wait_until(reads_directly, what="direct reads")
 
     def test_environment_and_option_disable_direct_reads(self) -> None:
         grid = self.grid()

@@ -19,6 +19,7 @@ from typing import Any
 
 from lib import case
 from lib.c_client import DEADLINE_EXCEEDED, LONG_TIMEOUT_MS, OK, READ, UNAVAILABLE, Client, Range
+from lib.direct_reads import suspended
 from lib.grid import SHARED_MEMORY, sanitized
 from lib.journaled import Journaled
 from lib.pairs import segment_data
@@ -160,25 +161,13 @@ class JournaledReads(unittest.TestCase):
         found = target.read_in_all_ways(timeout_ms)
         self.assertEqual({way: result for way, result in found.items() if result not in expected}, {})
 
-    @contextlib.contextmanager
-    def suspended(self) -> Iterator[None]:
-        for server in self.grid.servers.values():
-            server.kill(signal.SIGSTOP)
-        try:
-            for server in self.grid.servers.values():
-                os.waitid(os.P_PID, server.pid, os.WSTOPPED)
-            yield
-        finally:
-            for server in self.grid.servers.values():
-                server.kill(signal.SIGCONT)
-
     def wait_for_direct_reads(self, target: Target, expected: bytes) -> None:
         """They start once the client has verified its regions, and the journal has all data."""
 
         def is_direct() -> bool:
             target.call("region_check", target.region)
             target.read_in_all_ways(LONG_TIMEOUT_MS)
-            with self.suspended():
+            with suspended(self.grid):
                 found.update(target.read_in_all_ways(SHORT_MS))
             return set(found.values()) == {expected}
 
@@ -216,7 +205,7 @@ class JournaledReads(unittest.TestCase):
     def check_with_blocked_disk(self) -> None:
         changed, unchanged = self.targets
         self.wait_for_direct_reads(unchanged, OLD)
-        with self.unsynced_changes(), self.suspended():
+        with self.unsynced_changes(), suspended(self.grid):
             self.assert_reads(unchanged, LONG_TIMEOUT_MS, OLD)
             self.assert_reads(changed, SHORT_MS, DEADLINE_EXCEEDED, UNAVAILABLE)
         self.wait_for_direct_reads(changed, NEW)
@@ -288,7 +277,7 @@ class JournaledReads(unittest.TestCase):
                 try:
                     pool.submit(writer.write, changed.address, NEW)
                     wait_until(lambda: self.read_unless_new(changed) == RESOURCE_EXHAUSTED, what="a refusal")
-                    with self.suspended():
+                    with suspended(self.grid):
                         self.assert_reads(unchanged, LONG_TIMEOUT_MS, OLD)
                 finally:
                     switch.unlink()

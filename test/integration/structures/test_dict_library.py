@@ -4,11 +4,11 @@
 
 from __future__ import annotations
 
-import signal
 import subprocess
 import unittest
 
 from lib import case, wire
+from lib.direct_reads import suspended
 from lib.grid import program, sanitized
 from lib.relay import Relay
 from lib.waiting import PROGRAM_S
@@ -35,11 +35,8 @@ class Library(LibraryCase):
         ) as user:
             assert user.stdout is not None
             self.assertEqual(user.stdout.readline(), "ready\n")
-            self.grid.servers[0].kill(signal.SIGSTOP)
-            try:
+            with suspended(self.grid):
                 user.communicate("go\n", timeout=PROGRAM_S)
-            finally:
-                self.grid.servers[0].kill(signal.SIGCONT)
             self.assertEqual(user.returncode, 0)
 
     def test_gets_concurrent_with_changes(self) -> None:

@@ -12,7 +12,7 @@ from .._base.tensors import to_host
 from .._base.wire import MULTI_RANGES_MAX
 from .assign import to_local
 from .atomic import try_assign_atomically
-from .augmented import is_augmented_assignment
+from .augmented import is_augmented_assignment, refuse_compiled_assignment
 from .base import run_blocking
 from .iteration import iterate
 from .pending import PendingUpdate
@@ -103,6 +103,7 @@ class Flat(np.lib.mixins.NDArrayOperatorsMixin):
     def __setitem__(self, key: Any, value: Any) -> None:
         if isinstance(value, PendingUpdate):
             return
+        refuse_compiled_assignment()
         values, key = to_local(self.base, value, self.base.dtype).reshape(-1), _unwrap(key)
         if values.size == 1 and isinstance(key, slice) and key == slice(None):
             self.base[...] = values.reshape(())

@@ -4,12 +4,14 @@
 from __future__ import annotations
 
 import contextlib
+import operator
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
 
 from .._base.tensors import to_host
+from .._data import epochs
 from .arithmetic import BASIC, WRAPPING
 from .assign import Spool, float_errors_raise, may_alias, read_block, rearrange
 from .atomic import try_update, update_rows
@@ -129,9 +131,23 @@ async def update_selected(array: ArrayBase, key: Any, ufunc: Any, value: Any) ->
     await _update(array._part(rows), ufunc, [operand])
 
 
+async def _try_add_to_word(element: ArrayBase, operation: Callable[[Any, Any], Any], value: Any) -> bool:
+    """Adds to or subtracts from a 64-bit integer on its node, and then gives NumPy's warning if that has overflowed.
+    Returns false, having changed nothing, for other elements, or if an overflow may raise an error."""
+    dtype, store = element.dtype, element._grid_store
+    if operation not in (operator.iadd, operator.isub) or dtype.str not in ("<i8", "<u8") or element.address % 8:
+        return False
+    if store.region is None or float_errors_raise() or np.result_type(dtype, value) != dtype:
+        return False
+    offset, delta = element.address - store.region.info.address, operation(0, int(value))
+    old = await store.run(epochs.fetch_add(store.region, offset, delta % (1 << 64)))
+    operation(np.uint64(old % (1 << 64)).view(dtype), value)
+    return True
+
+
 async def update_element(element: ArrayBase, ufunc: Any, operation: Callable[[Any, Any], Any], value: Any) -> None:
-    """Does ``element[()] = operation(element[()], value)``. Unlike a ufunc, that converts any result to the element's
-    type."""
+    """Does ``element[()] = operation(element[()], value)`` by NumPy's rules for scalars. Unlike a ufunc, they convert
+    any result to the element's type, and report integer overflows, which the nodes do not."""
     element._check_writable()
     value = (await value._fetch())[()] if isinstance(value, ArrayBase) else to_host(value)
     if np.isscalar(value):
@@ -139,7 +155,10 @@ async def update_element(element: ArrayBase, ufunc: Any, operation: Callable[[An
         with contextlib.suppress(TypeError, OverflowError):
             _check_types(element.dtype, ufunc, [value])
             is_valid = True
-        if is_valid and await try_update(element._view(None), ufunc, value):
+        if element.dtype.kind in "iu":
+            if is_valid and await _try_add_to_word(element, operation, value):
+                return
+        elif is_valid and await try_update(element._view(None), ufunc, value):
             return
 
     def call(old: Array, out: Array, **_: Any) -> None:

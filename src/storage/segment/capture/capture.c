@@ -377,7 +377,7 @@ static const char *end_text(uint64_t why)
     case LAYOUT_END_LIMIT:
         return "writers changed more pages than preserve_limit has room for";
     case LAYOUT_END_MEMORY:
-        return "there was no memory for more preserved pages";
+        return "/dev/shm or the machine had no memory for more preserved pages: free some, or enlarge /dev/shm (docker run --shm-size=…)";
     case LAYOUT_END_GROUP:
         return "the server's memory limit leaves no room for more preserved pages: raise it (MemoryMax=, docker run --memory=…, mem_limit)";
     case LAYOUT_END_POOL:
