@@ -316,22 +316,28 @@ struct mcomp_allowance {
     uint64_t retry_after_ms; /* time until the request would be allowed, unless other callers come first */
 };
 
-/** Rate limiting with a token bucket: admits and counts limit.count events if possible. The bucket holds limit.most
- *  tokens and refills evenly over one period. That is the average rate, but a burst may reach twice as many within one
- *  period. Errors: FAILED_PRECONDITION if the key holds another type of value. */
+/** Admits and counts limit.count events, unless some period would then have more than limit.most (a sliding window).
+ *  Errors: FAILED_PRECONDITION if the key holds another type of value, or is also used with another period. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key,
                                                               size_t key_bytes, struct mcomp_limit limit,
                                                               struct mcomp_allowance *allowance, uint32_t timeout_ms,
                                                               struct mcomp_error *error);
 
-/** Like mcomp_dict_allow(), but allows at most limit.most in any period (a sliding window). If some callers of a key
- * use mcomp_dict_allow(), only its guarantee holds. */
+/** Like mcomp_dict_allow(), but with a token bucket, which allows bursts and needs less memory. The bucket holds
+ *  limit.most tokens and refills evenly over one period. That is the average rate, but a burst may reach twice as many
+ *  within one period. If some callers of a key use this function, only its guarantee holds. */
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_bursts(struct mcomp_dict *dict, const void *key,
+                                                                     size_t key_bytes, struct mcomp_limit limit,
+                                                                     struct mcomp_allowance *allowance,
+                                                                     uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Another name for mcomp_dict_allow(). */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *key,
                                                                      size_t key_bytes, struct mcomp_limit limit,
                                                                      struct mcomp_allowance *allowance,
                                                                      uint32_t timeout_ms, struct mcomp_error *error);
 
-/** Returns what mcomp_dict_allow(), or with `strict` mcomp_dict_allow_strict(), would decide, without counting
+/** Returns what mcomp_dict_allow(), or if `strict` is 0 mcomp_dict_allow_bursts(), would decide, without counting
  *  anything. So allowance->left includes limit.count. Requires only the right to read. */
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_dict_peek(struct mcomp_dict *dict, const void *key, size_t key_bytes,
                                                              struct mcomp_limit limit, int strict,
@@ -412,6 +418,12 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow(struct mcomp
                                                                     struct mcomp_allowance *allowance,
                                                                     uint32_t timeout_ms, mcomp_callback callback,
                                                                     void *arg, struct mcomp_error *error);
+MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow_bursts(struct mcomp_queue *queue,
+                                                                           struct mcomp_dict *dict, const void *key,
+                                                                           size_t key_bytes, struct mcomp_limit limit,
+                                                                           struct mcomp_allowance *allowance,
+                                                                           uint32_t timeout_ms, mcomp_callback callback,
+                                                                           void *arg, struct mcomp_error *error);
 MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue,
                                                                            struct mcomp_dict *dict, const void *key,
                                                                            size_t key_bytes, struct mcomp_limit limit,

@@ -35,9 +35,11 @@ extern "C" {
 
 /** Options for mcomp_jobs_open(). Initialize with = {0}; zero selects the default. */
 struct mcomp_jobs_options {
-    int must_exist;    /* 1: fail with NOT_FOUND instead of creating the queue */
-    uint32_t attempts; /* for a new queue: a job fails after this many unsuccessful attempts, 1 to 10000. Default: 5 */
-    uint64_t bytes;    /* size of a new queue, as in mcomp_dict_options */
+    int must_exist; /* 1: fail with NOT_FOUND instead of creating the queue */
+    /* A job fails after this many unsuccessful attempts, 1 to 10000. An existing queue with another number gives
+     * FAILED_PRECONDITION. Default: that of the existing queue, or 5. */
+    uint32_t attempts;
+    uint64_t bytes; /* size of a new queue, as in mcomp_dict_options */
 };
 
 struct mcomp_jobs; /* thread-safe */

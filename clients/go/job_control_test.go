@@ -147,11 +147,11 @@ func TestIgnoredOptionsGiveOneWarning(t *testing.T) {
 	_, g := serve(t, 1, "8MiB")
 	var warnings []string
 	g.AddHook(Hook{Warning: func(text string) { warnings = append(warnings, text) }})
-	for _, options := range []*JobOptions{{Attempts: 3, Size: 1 << 20}, nil, {Attempts: 1}, {Attempts: 1}, {Size: 2 << 20}} {
+	for _, options := range []*JobOptions{{Attempts: 3, Size: 1 << 20}, nil, {Attempts: 3}, {Size: 2 << 20}, {Size: 2 << 20}} {
 		_, err := g.Jobs("payments", options).Put(patient(t), 1)
 		check(t, err)
 	}
-	if len(warnings) != 2 || !strings.Contains(warnings[0], "attempts 1 is ignored") || !strings.Contains(warnings[1], "size 2097152 is ignored") {
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "size 2097152 is ignored") {
 		t.Error(warnings)
 	}
 }

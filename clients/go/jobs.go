@@ -50,7 +50,7 @@ type Queue struct {
 
 // JobOptions configures a queue. Zero values select the defaults.
 type JobOptions struct {
-	Attempts uint32        // attempts before a job is marked as failed; applies only to a new queue. Default 5
+	Attempts uint32        // attempts before a job is marked as failed; FailedPrecondition if the queue has another number. Default 5 for a new queue
 	Lease    time.Duration // time until a dead worker's job is released, 1 s to 24 h. Default 30 s
 	Pause    time.Duration // delay before a job is retried after an error. Default 10 s; negative for no delay
 	Size     uint64        // size of a new queue in bytes. Default as for a Dict

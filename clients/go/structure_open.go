@@ -58,7 +58,10 @@ func (s *structure) open(ctx context.Context, count bool) (*pbOpenPartResult, er
 		s.cache.mu.Unlock()
 		all, found, err := o.openAll(ctx)
 		if err == nil {
-			s.warnOfIgnoredOptions(all, found)
+			err = s.checkAttempts(found)
+		}
+		if err == nil {
+			s.warnOfIgnoredOptions(all)
 			s.shareLayout(all)
 			s.cache.mu.Lock()
 			defer s.cache.mu.Unlock()

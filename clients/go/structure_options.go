@@ -6,11 +6,17 @@ import "fmt"
 
 const sizeTolerance = 1 << 20 // per part, since the size of a new part is rounded up
 
-// warnOfIgnoredOptions compares the options that the program has given with the structure that it has opened. Growth is not a difference.
-func (s *structure) warnOfIgnoredOptions(parts []*partRegion, found *pbOpenPartResult) {
+// checkAttempts returns an error if the program has asked for a queue with another number of attempts.
+func (s *structure) checkAttempts(found *pbOpenPartResult) error {
 	if given, actual := s.jobs.GetAttempts(), found.GetJobs().GetOptions().GetAttempts(); given != 0 && given != actual {
-		s.warnOfOption("attempts", uint64(given), uint64(actual))
+		return failf(FailedPrecondition, "%s exists with attempts %d, not %d: omit the option to use the queue with its jobs, "+
+			"or use a new name and pass the option wherever the queue may be created", s.region, actual, given)
 	}
+	return nil
+}
+
+// warnOfIgnoredOptions compares the options that the program has given with the structure that it has opened. Growth is not a difference.
+func (s *structure) warnOfIgnoredOptions(parts []*partRegion) {
 	isSplit := parts[0].entry.hashes.isSet()
 	if given := int(s.dict.GetParts()); given > len(parts) || (given != 0 && given < len(parts) && !isSplit) {
 		s.warnOfOption("nodes", uint64(given), uint64(len(parts)))

@@ -118,12 +118,11 @@ class Jobs(unittest.TestCase):
             self.assert_fails(1, "no job with the key ana", action, "mails", "--key", "ana")
             self.assert_fails(2, "either", action, "mails")
 
-    def test_ignored_options_give_a_warning(self) -> None:
+    def test_other_attempts_are_an_error_and_other_sizes_a_warning(self) -> None:
         self.output("put", "mails", "first")
         for command in (("put", "mails", "second"), ("work", "mails", "--count", "1", "--", "true")):
-            done = self.jobs(command[0], "--attempts", 1, *command[1:])
-            self.assertEqual(done.returncode, 0)
-            self.assertIn("jobs/mails exists with attempts 5, so attempts 1 is ignored", done.stderr)
+            self.assert_fails(1, "jobs/mails exists with attempts 5, not 1", command[0], "--attempts", 1, *command[1:])
+        self.assertEqual(self.output("work", "mails", "--attempts", 5, "--count", 1, "--", "cat"), "first")
         self.assertEqual(self.grid.mcomp("dict", "create", "d", "1MiB").stderr, b"")
         self.assertIn(b"size 2097152 is ignored", self.grid.mcomp("dict", "create", "d", "2MiB").stderr)
 

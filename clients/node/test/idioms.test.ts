@@ -123,8 +123,8 @@ test("options are never ignored silently", (t) =>
         assert.equal(await dict.get("a"), 1);
         await assert.rejects(dict.get("a", {timeout: 5} as never), /no option "timeout": use timeoutMs/);
         await assert.rejects(dict.set("a", 2, {ttl: 5} as never), /no option "ttl": use expireMs/);
+        await assert.rejects(grid.jobs("q", {attempts: 5}).counts(), /exists with attempts = 2, not 5/);
         for (const [call, expected] of [
-            [() => grid.jobs("q", {attempts: 5}).counts(), /exists with attempts = 2/],
             [() => grid.dict("d", {nodes: 2}).count(), /exists with nodes = 1/],
             [() => grid.dict("d", {size: 2 * size}).count(), /exists with size = 1048576/],
             [() => grid.log("l", {size}).state(), /exists with size = 2097152/],

@@ -374,7 +374,7 @@ describe("job queues", () => {
 
 const WORKER = `
     const seen = grid.dict("seen");
-    for await (const job of grid.jobs("work", {leaseMs: 1000})) {
+    for await (const job of grid.jobs("work", {attempts: 10000, leaseMs: 1000})) {
         await seen.add(String(job.data));
         if (await job.done())
             console.log(job.data);

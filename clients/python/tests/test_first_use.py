@@ -133,9 +133,9 @@ class FirstUse(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(sum(self.counter.take().values()), 1)
         self.assertRaises(mcomp.FailedPrecondition, grid.cache("again").get, "key")
         with mock.patch.object(grid._options, "warn_ignored") as warn:
-            grid.jobs("again", attempts=77).put(1)
             grid.log("again", 4 * MIB).append(1)
-        self.assertEqual(warn.call_count, 2)
+        self.assertEqual(warn.call_count, 1)
+        self.assertRaises(mcomp.FailedPrecondition, grid.jobs("again", attempts=77).put, 1)
 
     async def test_new_handle_follows_replacement(self) -> None:
         for value in range(2):

@@ -92,6 +92,18 @@ class Habits(unittest.TestCase):
         self.assertEqual(len(self.grid.grow_region("sized", "8kB")), 8000)
         self.assertRaisesRegex(mcomp.InvalidArgument, "64 megs", self.grid.dict, "a", "64 megs")
 
+    def test_a_queue_with_other_attempts_is_refused(self):
+        queue, once = self.grid.jobs("payments"), self.grid.jobs("payments", attempts=1)
+        queue.put("charge")
+        for call in once.take, once.take, once.counts, lambda: once.put(1), lambda: next(iter(once)):
+            self.assertRaisesRegex(mcomp.FailedPrecondition, "attempts=5, not 1: omit", call)
+        self.assertEqual(self.grid.jobs("payments", attempts=5).counts().waiting, 1)
+        once.drop()
+        once.put("charge")
+        queue.drop()
+        queue.put("charge")  # the handle that is already open finds a new queue
+        self.assertRaises(mcomp.FailedPrecondition, once.take)
+
     def test_options_that_an_existing_structure_lacks_are_reported_once(self):
         grid = self.grid
 
@@ -106,9 +118,9 @@ class Habits(unittest.TestCase):
                 open_all(*options)
         with self.assertLogs("mcomp", "WARNING") as logs:
             for _ in range(2):
-                open_all(5, "1MiB", 60 << 20)
+                open_all(3, "1MiB", 60 << 20)
         ignored = [record.getMessage().partition(" is ignored")[0] for record in logs.records]
-        self.assertEqual(ignored, ["attempts=5", "size=1048576", "size=1048576", "at=0x3c00000"])
+        self.assertEqual(ignored, ["size=1048576", "size=1048576", "at=0x3c00000"])
 
     def test_serializer(self):
         entries, raw = self.grid.dict("pickled", serializer=pickle), self.grid.dict("pickled")

@@ -129,7 +129,7 @@ static void consume_quota(struct dict_restore *restore, struct mcomp_dict *dict,
                           bool strict, struct mcomp_limit limit)
 {
     struct mcomp_error error;
-    enum mcomp_status status = (strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(
+    enum mcomp_status status = (strict ? mcomp_dict_allow : mcomp_dict_allow_bursts)(
         dict, entry->key, entry->key_bytes, limit, NULL, cli_timeout_ms(restore->cli), &error);
     /* The key may hold an ordinary value by now. */
     if (status != MCOMP_OK && status != MCOMP_FAILED_PRECONDITION && !restore->limit_error.status)

@@ -70,10 +70,7 @@ static enum mcomp_status open_queue(const struct cli *cli, struct mcomp *grid, c
                                     struct mcomp_jobs **jobs, struct mcomp_error *error)
 {
     const struct mcomp_jobs_options options = {.attempts = (uint32_t)settings->attempts};
-    enum mcomp_status status = mcomp_jobs_open(grid, settings->name, &options, jobs, cli_timeout_ms(cli), error);
-    if (status == MCOMP_OK && mcomp_jobs_ignored_options(*jobs))
-        cli_message(cli, "warning: %s", mcomp_jobs_ignored_options(*jobs));
-    return status;
+    return mcomp_jobs_open(grid, settings->name, &options, jobs, cli_timeout_ms(cli), error);
 }
 
 /** Puts the job. If *jobs is NULL, first opens or creates the queue, which the caller must close. */

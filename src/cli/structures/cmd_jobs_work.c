@@ -381,8 +381,6 @@ static enum cli_exit open_queues(struct work *work, struct mcomp *grid)
         if (work->open_errors[i] != MCOMP_OK)
             cli_message(work->cli, "queue %s is skipped until %s", work->names[i],
                         long_wait_is_outage(work->open_errors[i]) ? "its node responds" : "there is space for it");
-        if (mcomp_jobs_ignored_options(work->queues[i]))
-            cli_message(work->cli, "warning: %s", mcomp_jobs_ignored_options(work->queues[i]));
     }
     return mcomp_worker_open(work->queues, work->queue_count, &work->options, &work->worker, &error) == MCOMP_OK
                ? CLI_DONE

@@ -93,7 +93,7 @@ static enum cli_exit ask_limiter(const struct cli *cli, struct mcomp *grid, cons
     enum mcomp_status status =
         peek
             ? mcomp_dict_peek(dict, settings->key, key_bytes, limit, is_strict, &allowance, cli_timeout_ms(cli), &error)
-            : (is_strict ? mcomp_dict_allow_strict : mcomp_dict_allow)(dict, settings->key, key_bytes, limit,
+            : (is_strict ? mcomp_dict_allow : mcomp_dict_allow_bursts)(dict, settings->key, key_bytes, limit,
                                                                        &allowance, cli_timeout_ms(cli), &error);
     mcomp_dict_close(dict);
     return status == MCOMP_OK ? print_allowance(cli, &allowance) : cli_fail(cli, &error, false);

@@ -29,7 +29,7 @@
      .min = 1,                                      \
      .max = 10000,                                  \
      .offset = offsetof(struct settings, attempts), \
-     .help = "if the queue is created: jobs fail after this many\nattempts; default 5"}
+     .help = "jobs fail after this many attempts; default: as in\nthe existing queue, or 5"}
 
 /** Reports an error of mcomp_jobs_open(), and returns the exit code. */
 enum cli_exit job_queue_report_open_error(const struct cli *cli, const char *name, const struct mcomp_error *error);

@@ -422,11 +422,20 @@ enum mcomp_status mcomp_dict_update(struct mcomp_dict *dict, const void *key, si
 
 /* ---- rate limiters ---- */
 
+enum mcomp_status mcomp_dict_allow_bursts(struct mcomp_dict *dict, const void *key, size_t key_bytes,
+                                          struct mcomp_limit limit, struct mcomp_allowance *allowance,
+                                          uint32_t timeout_ms, struct mcomp_error *error)
+{
+    struct mcomp_allowance ignored;
+    return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit),
+                        (struct dict_outputs){.allowance = allowance ? allowance : &ignored}, timeout_ms, error);
+}
+
 enum mcomp_status mcomp_dict_allow(struct mcomp_dict *dict, const void *key, size_t key_bytes, struct mcomp_limit limit,
                                    struct mcomp_allowance *allowance, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_allowance ignored;
-    return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit),
+    return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit),
                         (struct dict_outputs){.allowance = allowance ? allowance : &ignored}, timeout_ms, error);
 }
 
@@ -434,9 +443,7 @@ enum mcomp_status mcomp_dict_allow_strict(struct mcomp_dict *dict, const void *k
                                           struct mcomp_limit limit, struct mcomp_allowance *allowance,
                                           uint32_t timeout_ms, struct mcomp_error *error)
 {
-    struct mcomp_allowance ignored;
-    return execute_sync(dict, build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit),
-                        (struct dict_outputs){.allowance = allowance ? allowance : &ignored}, timeout_ms, error);
+    return mcomp_dict_allow(dict, key, key_bytes, limit, allowance, timeout_ms, error);
 }
 
 static bool handle_peek_result(const struct query *query, const Mcomp__V1__Response *response)
@@ -530,12 +537,22 @@ enum mcomp_status mcomp_queue_dict_renew(struct mcomp_queue *queue, struct mcomp
     return execute_async(queue, dict, &step, REQUIRED_VALUE(value), timeout_ms, callback, arg, error);
 }
 
+enum mcomp_status mcomp_queue_dict_allow_bursts(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key,
+                                                size_t key_bytes, struct mcomp_limit limit,
+                                                struct mcomp_allowance *allowance, uint32_t timeout_ms,
+                                                mcomp_callback callback, void *arg, struct mcomp_error *error)
+{
+    struct wire_step step = build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit);
+    return execute_async(queue, dict, &step, (struct dict_outputs){.allowance = allowance}, timeout_ms, callback, arg,
+                         error);
+}
+
 enum mcomp_status mcomp_queue_dict_allow(struct mcomp_queue *queue, struct mcomp_dict *dict, const void *key,
                                          size_t key_bytes, struct mcomp_limit limit, struct mcomp_allowance *allowance,
                                          uint32_t timeout_ms, mcomp_callback callback, void *arg,
                                          struct mcomp_error *error)
 {
-    struct wire_step step = build_allow_step(WIRE_STEP_ALLOW, key, key_bytes, &limit);
+    struct wire_step step = build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit);
     return execute_async(queue, dict, &step, (struct dict_outputs){.allowance = allowance}, timeout_ms, callback, arg,
                          error);
 }
@@ -545,9 +562,7 @@ enum mcomp_status mcomp_queue_dict_allow_strict(struct mcomp_queue *queue, struc
                                                 struct mcomp_allowance *allowance, uint32_t timeout_ms,
                                                 mcomp_callback callback, void *arg, struct mcomp_error *error)
 {
-    struct wire_step step = build_allow_step(WIRE_STEP_ALLOW_STRICT, key, key_bytes, &limit);
-    return execute_async(queue, dict, &step, (struct dict_outputs){.allowance = allowance}, timeout_ms, callback, arg,
-                         error);
+    return mcomp_queue_dict_allow(queue, dict, key, key_bytes, limit, allowance, timeout_ms, callback, arg, error);
 }
 
 /* ---- calls within a transaction ---- */

@@ -16,15 +16,13 @@ static void record_option(struct mcomp_dict *dict, const char *option, uint64_t 
              actual, option, given);
 }
 
-void structure_compare_options(struct mcomp_dict *dict, const struct open_part_args *found)
+void structure_compare_options(struct mcomp_dict *dict)
 {
     const struct structure_location *location = &dict->location;
     uint64_t parts = location->later_count + 1, bytes = location->first.part.length;
     for (uint32_t i = 0; i < location->later_count; i++)
         bytes += location->later[i].part.length;
     bool is_fixed = dict->cache || location->kind == LOCATION_LOG;
-    if (dict->attempts && dict->attempts != found->found_attempts)
-        record_option(dict, "attempts", dict->attempts, found->found_attempts);
     if (dict->nodes > parts || (dict->nodes && dict->nodes < parts && !dict->location.first.is_ranged))
         record_option(dict, "nodes", dict->nodes, parts);
     if (dict->bytes >= bytes + parts || (dict->bytes && is_fixed && bytes >= dict->bytes + parts * SIZE_TOLERANCE))

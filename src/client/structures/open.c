@@ -174,6 +174,19 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
     return status;
 }
 
+/** Errors: FAILED_PRECONDITION if the program has asked for a job queue with another number of attempts. */
+static enum mcomp_status check_attempts(const struct mcomp_dict *dict, uint32_t actual, struct mcomp_error *error)
+{
+    struct err err;
+    if (!dict->attempts || dict->attempts == actual)
+        return MCOMP_OK;
+    return FAIL(
+        error, MCOMP_FAILED_PRECONDITION,
+        "%s exists with attempts %" PRIu32 ", not %" PRIu32
+        ": omit the option to use the queue with its jobs, or use a new name and pass the option wherever the queue may be created",
+        dict->region, actual, dict->attempts);
+}
+
 /** Opens a part on its node, initializing it if it is empty and `may_create` is set. Errors: ABORTED if its memory may
  *  now belong to another region. */
 static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_create, struct part_lookup *found,
@@ -209,7 +222,7 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
         if (status == MCOMP_OK)
             status = dict_open_part(dict->grid, &found->part, args, region_io_remaining_ms(deadline_ns), error);
     }
-    return status;
+    return status == MCOMP_OK ? check_attempts(dict, args->found_attempts, error) : status;
 }
 
 static bool is_unchanged(const struct part_lookup *now, const struct part_lookup *then)
@@ -499,7 +512,7 @@ enum mcomp_status structure_handle_open(struct mcomp_dict *dict, const char *nam
         return status;
     status = structure_locate(dict, &args, timeout_ms, error);
     if (status == MCOMP_OK)
-        structure_compare_options(dict, &args);
+        structure_compare_options(dict);
     return status;
 }
 

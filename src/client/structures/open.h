@@ -13,7 +13,7 @@ struct mcomp_dict {
     bool cache;                         /* the dictionary is a cache */
     struct table_format *table;         /* borrowed; as in struct open_part_args */
     uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
-    uint32_t attempts;                  /* attempts per job for a new job queue; 0 for the node's default */
+    uint32_t attempts;                  /* attempts per job that a job queue must have; 0 for any */
     bool must_exist;
     bool is_for_wait;                     /* creating the structure must not displace the queues of workers */
     bool keep;                            /* see OpenPart.keep */
@@ -29,7 +29,7 @@ MUST_CHECK enum mcomp_status structure_handle_open(struct mcomp_dict *dict, cons
 void structure_handle_close(struct mcomp_dict *dict);
 
 /** Sets dict->ignored_options. Call it after the first lookup, before other threads use the handle. */
-void structure_compare_options(struct mcomp_dict *dict, const struct open_part_args *found);
+void structure_compare_options(struct mcomp_dict *dict);
 
 /** Finds or creates the structure, and updates its cached location. Only `count` of *args is an input. Errors: those of
  *  mcomp_dict_open(). */

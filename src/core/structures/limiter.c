@@ -202,22 +202,35 @@ static uint64_t guard_time_ms(const struct dict_entry *state)
     return state->expiry_ms > end_ms ? state->expiry_ms - end_ms : 0;
 }
 
+/** Returns true if the state reaches further ahead of its last call than the step's period. */
+static bool shortens_period(const struct dict_step *step, const struct dict_entry *state)
+{
+    return le64_get(state->value.data) > state->version + step->period_ms * US_PER_MS;
+}
+
 uint64_t limiter_expiry_ms(const struct dict_step *step, const struct dict_entry *before,
                            const struct limiter_state *after)
 {
     uint64_t end_ms = state_end_ms(after->data), guard_end_min_ms = end_ms + step->period_ms + 1;
     if (!before)
         return end_ms;
-    bool shortens = le64_get(before->value.data) > before->version + step->period_ms * US_PER_MS;
-    if (!shortens && guard_time_ms(before) == 0)
+    if (!shortens_period(step, before) && guard_time_ms(before) == 0)
         return end_ms;
     return MAX(before->expiry_ms, guard_end_min_ms);
 }
 
-bool limiter_has_lost_calls(const struct dict_step *step, const struct dict_entry *state)
+bool limiter_mixes_periods(const struct dict_step *step, const struct dict_entry *state, uint64_t now_us)
 {
-    uint64_t guard_ms = guard_time_ms(state);
-    return guard_ms > 0 && guard_ms <= step->period_ms;
+    uint64_t guard_ms = guard_time_ms(state), free_us = le64_get(state->value.data);
+    if (guard_ms == 0)
+        return false;
+    if (step->kind == DICT_ALLOW && now_us < free_us && shortens_period(step, state))
+        return true;
+    if (!is_window(state))
+        return guard_ms <= step->period_ms;
+    uint64_t newest_us = le64_get(state->value.data + state->value.bytes - DICT_WINDOW_RECORD_BYTES);
+    uint64_t end_us = newest_us + step->period_ms * US_PER_MS;
+    return end_us > free_us && end_us >= now_us;
 }
 
 void dict_peek(const struct dict_step *step, const struct dict_entry *state, uint64_t now_us,

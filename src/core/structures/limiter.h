@@ -7,9 +7,13 @@
  *  bytes) of each call that was allowed in the last period.
  *
  *  The entry normally expires as soon as the whole limit is available. A call that shortens the period discards
- * history, so a limiter with the old period would allow too much. To detect such a limiter, the entry then lives on for
- * a guard time that is longer than the new period, but not than the old one. Later calls keep the guard, since they
- * discard history too. */
+ *  history, so a limiter with the old period would allow too much. To detect such a limiter, the entry then lives on
+ * for a guard time that is longer than the new period, but not than the old one. Later calls keep the guard, since they
+ *  discard history too.
+ *
+ *  While there is a guard, a call with a longer period than the last one fails. A sliding window shows its period: the
+ *  distance from its newest record to its first 8 bytes. For a token bucket, only the guard time does, and it cannot
+ *  stand for two periods. So a token bucket that would shorten the period a second time fails instead. */
 #ifndef CORE_STRUCTURES_LIMITER_H
 #define CORE_STRUCTURES_LIMITER_H
 
@@ -30,7 +34,8 @@ void limiter_allow(const struct dict_step *step, const struct dict_entry *before
 uint64_t limiter_expiry_ms(const struct dict_step *step, const struct dict_entry *before,
                            const struct limiter_state *after);
 
-/** Returns true if callers with a shorter period have discarded calls that the step would have to count. */
-bool limiter_has_lost_calls(const struct dict_step *step, const struct dict_entry *state);
+/** Returns true if the step must fail: callers with a shorter period have discarded calls that it would have to count,
+ *  or it would discard calls unnoticed. */
+bool limiter_mixes_periods(const struct dict_step *step, const struct dict_entry *state, uint64_t now_us);
 
 #endif

@@ -49,7 +49,7 @@ func put(ctx context.Context, grid *mcomp.Grid, name string, count int) error {
 func work(ctx context.Context, grid *mcomp.Grid, _ string, _ int) error {
 	sent, history := grid.Dict("sent"), grid.Log("history")
 	lost := func(job *mcomp.Job, err error) { log.Printf("%v: %v", job, err) }
-	return grid.Jobs("mails", &mcomp.JobOptions{Lease: 2 * time.Second, Failed: lost}).Work(ctx, func(ctx context.Context, job *mcomp.Job) error {
+	return grid.Jobs("mails", &mcomp.JobOptions{Attempts: 10000, Lease: 2 * time.Second, Failed: lost}).Work(ctx, func(ctx context.Context, job *mcomp.Job) error {
 		var text string
 		if err := job.Decode(&text); err != nil {
 			return err

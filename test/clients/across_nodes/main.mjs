@@ -35,7 +35,7 @@ const tasks = {
     async work() {
         const sent = grid.dict("sent"),
             history = grid.log("history");
-        for await (const job of grid.jobs("mails", {leaseMs: 2000})) {
+        for await (const job of grid.jobs("mails", {attempts: 10000, leaseMs: 2000})) {
             const {committed, refused} = await grid
                 .transaction()
                 .done(job)

@@ -29,7 +29,7 @@ def put(grid, name, count):
 def work(grid, _name, _count):
     """Move each job to a dictionary and a log on another node."""
     sent, history = grid.dict("sent"), grid.log("history")
-    for job in grid.jobs("mails", lease=2):
+    for job in grid.jobs("mails", attempts=10000, lease=2):
         try:
             grid.transaction().done(job).add(sent, job.data).append(history, job.data).commit()
         except mcomp.StepRefused as error:

@@ -84,7 +84,7 @@ class Runner:
         return {"if_version": self.version} if step.get("if_version") else {}
 
     def queue(self, step: Step) -> Any:
-        return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts", 5), lease=TIMEOUT_S)
+        return self.open(step["grid"], "jobs", step["name"], attempts=step.get("attempts"), lease=TIMEOUT_S)
 
     def log(self, step: Step) -> Any:
         return self.open(step["grid"], "log", step["name"])

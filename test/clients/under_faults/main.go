@@ -81,7 +81,7 @@ func put(grid *mcomp.Grid, name string, count int) {
 }
 
 func work(grid *mcomp.Grid, _ string, _ int) {
-	sent, mails := grid.Dict("sent"), grid.Jobs("mails", &mcomp.JobOptions{Lease: 2 * time.Second})
+	sent, mails := grid.Dict("sent"), grid.Jobs("mails", &mcomp.JobOptions{Attempts: 10000, Lease: 2 * time.Second})
 	for {
 		var mail string
 		job := must(mails.Take(ctx, time.Hour))

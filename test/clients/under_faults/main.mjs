@@ -43,7 +43,7 @@ const tasks = {
 
     async work() {
         const sent = grid.dict("sent");
-        for await (const job of grid.jobs("mails", {leaseMs: 2000})) {
+        for await (const job of grid.jobs("mails", {attempts: 10000, leaseMs: 2000})) {
             await sent.add(job.data, 1);
             if (await job.done()) console.log("done", job.data);
         }

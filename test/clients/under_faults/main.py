@@ -43,7 +43,7 @@ def put(grid, name, count):
 
 def work(grid, _name, _count):
     sent = grid.dict("sent")
-    for job in grid.jobs("mails", lease=2):
+    for job in grid.jobs("mails", attempts=10000, lease=2):
         sent.add(job.data)
         if job.done():
             print("done", job.data, flush=True)

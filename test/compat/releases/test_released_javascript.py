@@ -13,7 +13,10 @@ from released_tests import BUILD, TOP, ReleasedTests, checkout, excluded, run, u
 from lib import case
 
 BUILT = BUILD / "clients" / "node" / "clients" / "node"
-UPGRADE_STEPS: list[tuple[str, str, str]] = []
+UPGRADE_STEPS: list[tuple[str, str, str]] = [
+    ("idioms", r".*exists with attempts.*\n", ""),
+    ("jobs", r'"work", \{leaseMs', '"work", {attempts: 10000, leaseMs'),
+]
 
 
 class JavaScript(ReleasedTests, unittest.TestCase):

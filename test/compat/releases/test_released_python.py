@@ -15,6 +15,9 @@ from lib import case
 
 UPGRADE_STEPS: list[tuple[str, str, str]] = [
     ("test_habits", r'grid\.dict\("aio", serializer=pickle\)', r"\g<0>.shared()"),
+    ("test_habits", r"open_all\(5,", "open_all(3,"),
+    ("test_habits", r'\["attempts=5", ', "["),
+    ("test_first_use", r'(?s)grid\.jobs\("again", attempts=77\)\.put\(1\)(.*?call_count), 2', r"\1, 1"),
     ("test_near_cache", r"pickle\.dumps\(self\.view", r"\g<0>.shared()"),
 ]
 

@@ -296,7 +296,6 @@ class Resources(SharedGrid):
             ("dictionary", {"node_count": 2}, {"dictionary": {"node_count": 1}}, "with nodes 2"),
             ("dictionary", {}, {"size_bytes": 3 * MIB}, "with size"),
             ("dictionary", {"cache": True, "node_count": 2}, {"size_bytes": 3 * MIB}, "with size"),
-            ("queue", {"max_attempts": 7}, {"queue": {"max_attempts": 3}}, "with attempts 7"),
             ("log", {}, {"size_bytes": MIB}, "with size"),
         ):
             with self.subTest(kind=kind, other=other):
@@ -306,6 +305,18 @@ class Resources(SharedGrid):
                 (text,) = self.client.CreateResource(**{**request, **other}).warnings
                 self.assertIn(f"kept exists {warning}", text)
                 self.client.DropResource(**{kind: "kept"})
+
+    def test_a_queue_with_other_attempts_is_refused(self):
+        for attempts in 7, 7, 0:
+            self.client.CreateResource(name="seven", queue={"max_attempts": attempts})
+        self.assert_refused(
+            Status.ALREADY_EXISTS,
+            "attempts 7, not 3",
+            self.client.CreateResource,
+            name="seven",
+            queue={"max_attempts": 3},
+        )
+        self.client.DropResource(queue="seven")
 
     def test_drop(self):
         for kind in ("region", "dictionary", "queue", "log"):

@@ -273,6 +273,7 @@ class Dictionaries(SharedGridCase):
             ("Increment", "^initial_ttl_ms", {"real": 1, "initial_ttl_ms": 2**62}),
             ("RateLimit", "^limit", {"period_ms": 1}),
             ("RateLimit", "^period_ms", {"limit": 1}),
+            ("RateLimit", "^strict and token_bucket", {"strict": True, "token_bucket": True, **limiter}),
             ("RateLimit", "^permits", {"permits": 3, **limiter}),
             ("RateLimit", "^permits", {"permits": 3, "peek": True, **limiter}),
         ):
@@ -346,7 +347,7 @@ class Dictionaries(SharedGridCase):
                 "key": f"{strict}",
                 "limit": 5,
                 "period_ms": LONG_TTL_MS,
-                "strict": strict,
+                **({} if strict else {"token_bucket": True}),
             }
             self.assertEqual(self.client.RateLimit(**fields), api.RateLimitResponse(allowed=True, remaining=4))
             self.assertEqual(

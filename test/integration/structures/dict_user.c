@@ -120,8 +120,11 @@ static void test_calls(void)
         EXPECT(MCOMP_OK,
                mcomp_dict_allow(one, "addr", 4, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, &error));
         CHECK(allowance.allowed == (i < 3) && allowance.left == (i < 3 ? 2 - i : 0) &&
-              (allowance.retry_after_ms > 0) == (i == 3));
+              (allowance.retry_after_ms > 900000000) == (i == 3));
     }
+    EXPECT(MCOMP_OK,
+           mcomp_dict_allow_bursts(one, "addr", 4, (struct mcomp_limit){1, 3, 1000000000}, &allowance, T, &error));
+    CHECK(!allowance.allowed && allowance.retry_after_ms < 400000000);
     EXPECT(MCOMP_FAILED_PRECONDITION,
            mcomp_dict_allow(one, "r", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T, &error));
     struct mcomp_dict *other;
@@ -344,8 +347,8 @@ static void test_queue(void)
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_renew(queue, one, "ana", 3, 1000000, &value, T, on_done, &result, &error)));
     EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_remove(queue, one, "ana", 3, &value, T, on_done, &result, &error)));
     CHECK(value_equals(&value, mcomp_integer(7)));
-    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000}, &allowance, T,
-                                                  on_done, &result, &error)));
+    EXPECT(MCOMP_OK, AWAIT(mcomp_queue_dict_allow_bursts(queue, one, "a", 1, (struct mcomp_limit){1, 3, 1000},
+                                                         &allowance, T, on_done, &result, &error)));
     CHECK(allowance.allowed && allowance.left == 2);
     EXPECT(MCOMP_OK,
            mcomp_dict_allow_strict(one, "s", 1, (struct mcomp_limit){3, 3, 1000000000}, &allowance, T, &error));

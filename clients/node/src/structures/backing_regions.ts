@@ -76,7 +76,8 @@ export abstract class BackingRegions {
         );
     }
 
-    /** Throws FAILED_PRECONDITION if the region holds a different kind of structure. Warns if only its options differ. */
+    /** Throws FAILED_PRECONDITION if the region holds a different kind of structure, or if its options would change
+     *  results. Warns if others differ. */
     protected abstract checkKind(found: OpenPartResult): void;
 
     /** Warns that the structure exists with another value for an option. */

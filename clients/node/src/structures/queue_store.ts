@@ -203,7 +203,11 @@ export class QueueStore extends Structure implements LeaseQueue {
         if (!jobs) throw fail("FAILED_PRECONDITION", `the region ${PREFIX}${this.name} holds no job queue`);
         const actual = jobs.options?.attempts || ATTEMPTS;
         if (this.attempts !== undefined && this.attempts !== actual)
-            this.warnOfOption("attempts", this.attempts, actual);
+            throw fail(
+                "FAILED_PRECONDITION",
+                `${this.region} exists with attempts = ${actual}, not ${this.attempts}: omit the option to use the ` +
+                    "queue with its jobs, or use a new name and pass the option wherever the queue may be created",
+            );
     }
 
     /** Returns how a job is retried after its attempt number `attempts` has failed with this error. */

@@ -422,6 +422,7 @@ class QueueMixin:
                     send(job.data)
 
         ``size``, ``serializer``: as for :meth:`dict`. ``attempts``: a job fails after this many attempts, by default 5.
+        If it is given, and the queue exists with another number, calls raise :class:`FailedPrecondition`.
         An existing queue keeps its number, with a warning if that differs.
         ``lease``: seconds until the job of a dead worker becomes available again. ``pause``: seconds
         until a job is retried after its worker raised an exception. ``backoff``: if above 1, the pause grows by this

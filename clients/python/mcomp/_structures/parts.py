@@ -230,9 +230,11 @@ class Structure:
         try:
             yield from self.get_layout(is_read=True)
             suspects = set(self.suspects)
-            self.layout, state = yield from self._open(True, suspects, is_read=True)
+            layout, state = yield from self._open(True, suspects, is_read=True)
         except Missing:
             return getattr(OpenPartResult(log={"first": 1, "next": 1}), next(iter(self.options)))
+        self.check_options(state)
+        self.layout = layout
         self.suspects -= suspects
         return state
 
@@ -256,6 +258,9 @@ class Structure:
         """Returns the state from an OpenPartResult. Raises FailedPrecondition if the region holds another kind of
         structure."""
         raise NotImplementedError
+
+    def check_options(self, state: Any) -> None:
+        """Raises FailedPrecondition if the structure lacks an option of this handle that would change results."""
 
     def compare_options(self, layout: Layout, state: Any) -> None:
         """Warns of each option that the application has given, and that the opened structure does not have."""
@@ -351,6 +356,7 @@ class Structure:
                 ("open", self.grid, self.name_problem or self.region, self.length, repr(self.options), is_read),
                 self._open(False, suspects, is_read),
             )
+            self.check_options(state)
             self.suspects -= suspects  # if the shared open has skipped one of them, the next request adds it again
             self.layout = layout
             if not self.is_compared:

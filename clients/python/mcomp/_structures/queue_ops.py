@@ -16,7 +16,6 @@ from .._data.driver import Steps
 from .._data.regions import JOBS_PREFIX
 from ..errors import Error, FailedPrecondition, InvalidArgument, StepRefused
 from .job_messages import pack_change, pack_put, pack_take
-from .layout import Layout
 from .parts import JOB_LOST, NO_JOB, SECONDS_MAX, Refused, Structure, check_integer
 from .values import Serializer, from_numpy, check_value_length
 from .waits import Missing
@@ -166,11 +165,13 @@ class QueueOps(Structure):
             raise FailedPrecondition(f"{self.region} holds no job queue")
         return found.jobs
 
-    def compare_options(self, layout: Layout, state: Any) -> None:
-        super().compare_options(layout, state)
+    def check_options(self, state: Any) -> None:
         actual = state.options.attempts or ATTEMPTS
         if self.attempts and self.attempts != actual:
-            self.grid._options.warn_ignored(self.region, f"attempts={self.attempts}", f"with attempts={actual}")
+            raise FailedPrecondition(
+                f"{self.region} exists with attempts={actual}, not {self.attempts}: omit the option to use the queue "
+                "with its jobs, or use a new name and pass the option wherever the queue may be created"
+            )
 
     def put_step(self, value: Any, delay: Duration, key: Key | None) -> tuple[str, dict[str, Any]]:
         """Returns the kind and the fields of the step that adds a job."""

@@ -190,15 +190,17 @@ static enum mcomp_status create_structure(struct operation_state *state)
                                 .attempts = state->kind == RESOURCE_QUEUE ? (uint32_t)request->queue->max_attempts : 0};
     enum mcomp_status status = visit_structure(state, &handle);
     snprintf(state->warning, sizeof state->warning, "%s", handle.ignored_options);
-    if (status != MCOMP_FAILED_PRECONDITION || !is_dictionary)
+    if (status != MCOMP_FAILED_PRECONDITION || !(is_dictionary || handle.attempts))
         return status;
     const struct mcomp_error first_error = state->error;
-    if (visit_structure(state, &(struct mcomp_dict){.cache = !is_cache, .must_exist = true}) == MCOMP_OK)
+    bool exists = visit_structure(
+                      state, &(struct mcomp_dict){.cache = is_dictionary && !is_cache, .must_exist = true}) == MCOMP_OK;
+    if (exists && is_dictionary)
         return error_set(&state->error, MCOMP_ALREADY_EXISTS, 0, MCOMP_NO_NODE,
                          "%s exists, and is %s: drop it first, or choose another name", state->name,
                          is_cache ? "not a cache" : "a cache");
     state->error = first_error;
-    return status;
+    return exists ? MCOMP_ALREADY_EXISTS : status;
 }
 
 static void create_resource(void *arg)

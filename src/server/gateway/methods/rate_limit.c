@@ -11,7 +11,7 @@ static enum mcomp_status parse_request(struct change *change, const Mcomp__Api__
                                        struct err *err)
 {
     struct wire_step *step = &change->step;
-    enum mcomp_status status = change_from_key(change, request->strict ? WIRE_STEP_ALLOW_STRICT : WIRE_STEP_ALLOW,
+    enum mcomp_status status = change_from_key(change, request->token_bucket ? WIRE_STEP_ALLOW : WIRE_STEP_ALLOW_STRICT,
                                                request->dictionary, request->key, request->binary_key, err);
     if (status != MCOMP_OK)
         return status;
@@ -19,6 +19,8 @@ static enum mcomp_status parse_request(struct change *change, const Mcomp__Api__
     step->count = request->permits ? (uint32_t)request->permits : 1;
     step->limit = (uint32_t)request->limit;
     step->period_ms = (uint64_t)request->period_ms;
+    if (request->strict && request->token_bucket)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "strict and token_bucket are both set: set at most one of them");
     if (step->limit == 0)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "limit is 0: set it to the number of permits in each period");
     if (step->count > step->limit)

@@ -312,7 +312,7 @@ static int is_strict(const struct call *call)
 static enum mcomp_status run_allow(struct call *call)
 {
     struct mcomp_allowance answer = {0};
-    enum mcomp_status status = (is_strict(call) ? mcomp_dict_allow_strict : mcomp_dict_allow)(
+    enum mcomp_status status = (is_strict(call) ? mcomp_dict_allow : mcomp_dict_allow_bursts)(
         DICT_KEY, limit_option(call), &answer, LAST_ARGUMENTS);
     call->result = json_pack("[bo]", answer.allowed, tag_count(answer.left));
     return status;

@@ -110,7 +110,7 @@ static void work(struct mcomp *grid, const char *name, int count)
     struct mcomp_dict *sent;
     struct mcomp_job job = {0};
     (void)name, (void)count;
-    succeeded(mcomp_jobs_open(grid, "mails", NULL, &mails, T, &error));
+    succeeded(mcomp_jobs_open(grid, "mails", &(struct mcomp_jobs_options){.attempts = 10000}, &mails, T, &error));
     succeeded(mcomp_dict_open(grid, "sent", NULL, &sent, T, &error));
     while (succeeded(mcomp_jobs_take(mails, MCOMP_NO_TIMEOUT, 2000, &job, T, &error))) {
         succeeded(mcomp_dict_add(sent, job.value.data, job.value.bytes, mcomp_integer(1), 0, NULL, T, &error));

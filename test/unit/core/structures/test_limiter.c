@@ -122,7 +122,7 @@ static void later_calls_keep_the_guard(void **state UNUSED)
 {
     static const struct {
         uint32_t period_ms, at_ms;
-    } calls[][3] = {{{40000, 1000}, {40000, 2000}, {40000, 45000}}, {{50, 80}, {30000, 160}, {30000, 240}}};
+    } calls[][3] = {{{40000, 1000}, {40000, 2000}, {40000, 45000}}, {{30000, 80}, {50, 160}, {50, 240}}};
     for (uint8_t key = 0; key < 2; key++) {
         struct dict_step slow = {
             .kind = DICT_ALLOW_STRICT, .key = &key, .key_bytes = 1, .count = 3, .limit = 3, .period_ms = 60000};
@@ -165,6 +165,40 @@ static void two_periods_on_one_key_are_refused(void **state UNUSED)
         }
         assert_int_equal(region_execute(&region, &slow, now_us + 2 * PERIOD_US), DICT_DONE);
         assert_true(region.answer.allowed);
+    }
+}
+
+/** A daily limiter has used the key, before or after the first calls of a limiter of 5 per minute. */
+static void a_third_period_does_not_hide_a_conflict(void **state UNUSED)
+{
+    for (uint8_t modes = 0; modes < 16; modes++) {
+        struct dict_step burst = {.kind = modes & 1 ? DICT_ALLOW_STRICT : DICT_ALLOW,
+                                  .key = &modes,
+                                  .key_bytes = 1,
+                                  .count = 1,
+                                  .limit = 100,
+                                  .period_ms = 20};
+        struct dict_step minutely = burst, daily = burst;
+        minutely.kind = modes & 2 ? DICT_ALLOW_STRICT : DICT_ALLOW;
+        minutely.limit = 5;
+        minutely.period_ms = 60000;
+        daily.kind = modes & 4 ? DICT_ALLOW_STRICT : DICT_ALLOW;
+        daily.period_ms = 86400000;
+        uint64_t now_us = NOW_US + modes * 100 * SECOND_US;
+        uint32_t allowed = 0, failed = 0;
+        for (int i = 0; i < (modes & 8 ? 5 : 0); i++)
+            allowed += region_execute(&region, &minutely, now_us) == DICT_DONE && region.answer.allowed;
+        assert_int_equal(region_execute(&region, &daily, now_us), DICT_DONE);
+        for (int i = 0; i < 30; i++) {
+            now_us += 50000;
+            failed += region_execute(&region, &burst, now_us) == DICT_MIXED_PERIODS;
+            enum dict_status status = region_execute(&region, &minutely, now_us + 1);
+            allowed += status == DICT_DONE && region.answer.allowed;
+            failed += status == DICT_MIXED_PERIODS;
+        }
+        /* With a token bucket among the callers, only its guarantee holds. */
+        assert_in_range(allowed, 0, (modes & 8) && (modes & 3) != 3 ? 10 : 5);
+        assert_true(failed > 0);
     }
 }
 
@@ -316,6 +350,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(two_periods_on_one_key_are_refused, open_region, close_region),
         cmocka_unit_test_setup_teardown(alternating_modes_share_the_whole_limit, open_region, close_region),
         cmocka_unit_test_setup_teardown(mixed_callers_get_what_a_bucket_allows, open_region, close_region),
+        cmocka_unit_test_setup_teardown(a_third_period_does_not_hide_a_conflict, open_region, close_region),
         cmocka_unit_test_setup_teardown(other_values_are_refused, open_region, close_region),
         cmocka_unit_test_setup_teardown(no_period_has_more_than_the_limit, open_region, close_region)};
     return cmocka_run_group_tests(tests, NULL, NULL);
