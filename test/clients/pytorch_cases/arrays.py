@@ -164,6 +164,15 @@ class Arrays(GridCase):
             for call, found in self.run_calls(convert).items():
                 self.assertEqual(found, expected[call], call)
 
+    @case.only_in_full_runs
+    def test_a_module_takes_ids_on_any_device(self):
+        module = mcomp.torch.Embedding(self.create_table(scale=0))
+        optimizer = mcomp.torch.with_tables(torch.optim.SGD(module.parameters()))
+        rows = module(torch.tensor([1, 2, 1]).to("lazy"))
+        rows.sum().backward()
+        optimizer.step()
+        self.assertEqual((rows.device.type, module.table[[1, 2]][:, 0].tolist()), ("lazy", [-2, -1]))
+
     def train(self, epochs):
         """Runs the example, and returns its output."""
         return self.run_python(PACKAGE / "examples" / "train_embedding.py", str(epochs))

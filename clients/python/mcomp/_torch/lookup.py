@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
@@ -44,7 +45,8 @@ class Lookup:
             shapes = [torch.Size(ids.shape) for ids in checked]
             self.ids, slots = np.unique(np.concatenate([ids.flat for ids in checked]), return_inverse=True)
             inverse = torch.from_numpy(slots)
-        pieces = inverse.split([shape.numel() for shape in shapes])
+        ends = itertools.accumulate(shape.numel() for shape in shapes)
+        pieces = [inverse[end - shape.numel() : end] for end, shape in zip(ends, shapes)]
         # for each feature, the positions of its ids in `ids`
         self.indices = [piece.view(shape).to(self.device) for piece, shape in zip(pieces, shapes)]
         self.values: Array | None = None  # None until something was read
