@@ -29,6 +29,7 @@
 #include "server/structures/long_value/long_value_step.h"
 #include "server/structures/structure_clock.h"
 #include "server/structures/structure_count.h"
+#include "server/structures/table/table_change.h"
 #include "server/structures/table/table_parts.h"
 
 #define SCAN_BYTES (48u << 10) /* A DictScan stops after this many bytes of matching entries. */
@@ -351,7 +352,12 @@ static enum execute_result describe_part(const struct executor *executor, const 
     struct part_message message;
     part_message_init(&message, dict, &usage, &result);
     result.maintenance = maintained;
-    result.table = open->table ? &table : NULL;
+    if (open->table) {
+        const struct table_change_limits limits = table_change_get_limits(executor->node, &format);
+        result.table = &table;
+        result.step_rows = limits.rows;
+        result.step_new_rows = limits.new_rows;
+    }
     return reply_put(request, reply, MCOMP__V1__RESPONSE__RESULT_OPEN_PART, &result);
 }
 

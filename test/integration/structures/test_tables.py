@@ -19,6 +19,7 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import numpy as np
 from numpy.testing import assert_allclose, assert_array_equal
@@ -174,6 +175,16 @@ class Model(TableCase):
         table = self.create("hot", 128, optimizer=mcomp.Adam(), scale=0)
         table.step(np.arange(40000) % 2, np.ones((40000, 128)))
         assert_allclose(export_sorted(table)[1][:, [128, -1]], [[2000, 1]] * 2, rtol=1e-5)
+
+    def test_a_node_takes_as_many_rows_as_it_reports(self) -> None:
+        for width, optimizer in (4, mcomp.SGD(1)), (4096, mcomp.Adam(1)):
+            table = self.create(f"limit{width}", width, optimizer=optimizer, nodes=1, size="16MiB")
+            self.assertIn("step_rows", vars(table._parts))  # not the guess for older nodes
+            count = min(table._parts.step_rows, 60 if width > 4 else 8192)  # a request has up to 1 MiB
+            for _ in range(3):
+                with mock.patch("mcomp._tables.changing.Run", wraps=mcomp._tables.changing.Run) as requests:
+                    table.step(np.arange(count), np.ones((count, width)))
+            self.assertEqual(requests.call_count, 1, width)
 
     def test_16_bit_weights(self) -> None:
         weights = self.draw(3000, 33)

@@ -18,6 +18,7 @@
 
 /* Each entry may have a block of its own, and each part has a header to lock. */
 #define ENTRIES_MAX (MULTI_RANGES_MAX - TABLE_PARTS_MAX)
+#define ENTRY_RANGES_MAX 3u /* A new entry stores itself, a link, and its block's header. */
 #define STORED_BYTES_MAX (2u << 20)
 #define ENTRY_OVERHEAD_BYTES (DICT_ENTRY_HEADER_BYTES + DICT_BLOCK_HEADER_BYTES + sizeof(uint16_t))
 #define SET_SLOTS 4096u
@@ -90,6 +91,15 @@ static bool ids_are_equal(struct table_id a, struct table_id b)
 {
     return a.bytes == b.bytes && (a.bytes == TABLE_INTEGER_BYTES ? le64_get(a.data) == le64_get(b.data)
                                                                  : memcmp(a.data, b.data, a.bytes) == 0);
+}
+
+struct table_change_limits table_change_get_limits(const struct node *node, const struct table_format *format)
+{
+    uint32_t row_bytes = table_row_bytes(format), segments = table_count_segments(row_bytes);
+    uint64_t stored_bytes = row_bytes + segments * (TABLE_INTEGER_BYTES + 1 + ENTRY_OVERHEAD_BYTES);
+    uint32_t fitting = (uint32_t)MAX(MIN(node->max_message, STORED_BYTES_MAX) / stored_bytes, 1);
+    return (struct table_change_limits){MIN(ENTRIES_MAX / segments, fitting),
+                                        MIN(MULTI_RANGES_MAX / (ENTRY_RANGES_MAX * segments), fitting)};
 }
 
 /* ---- before the locks ---- */
@@ -230,7 +240,8 @@ static bool plan_rows(struct table_step *step, const uint8_t *bytes)
     uint32_t ranges = 0;
     bool fits = true;
     step->planned_rows = step->fitting_rows = 0;
-    for (uint32_t row = 0; row < step->row_count && ranges + 3 * step->segments <= MULTI_RANGES_MAX; row++) {
+    for (uint32_t row = 0; row < step->row_count && ranges + ENTRY_RANGES_MAX * step->segments <= MULTI_RANGES_MAX;
+         row++) {
         uint32_t first = row * step->segments, end = first + step->segments;
         for (uint32_t i = first; i < end; i++) /* Splitting a block could not take more into account. */
             if (block_of(step, i)->added_count + step->segments > DICT_PLANNED_MAX)
