@@ -14,7 +14,7 @@ from table_stores import Array, Mcomp, Ray, Redis, Store, start_ray
 BATCH, CALLS, K = 4096, 16, 10
 CASES = [(optimizer, width) for width in (16, 128) for optimizer in ("Adagrad", "Adam", "SGD")]
 # the least ratio of the cheaper peer's CPU time to mcomp's
-GOALS = {"gather": 2.5, "step": 2.0, "fill": 0.7, "top": 0.4}
+GOALS = {"gather": 2.5, "step": 2.0, "fill": 1.0, "top": 1.0}
 SPACE_GOAL = 2.0  # the greatest mean of region bytes per row byte, while a table of 1 KiB rows grows
 COLUMNS = "mcomp", "Ray", "Redis", "durable"
 

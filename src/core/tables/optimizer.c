@@ -2,6 +2,7 @@
 /** The formulas are those of PyTorch's SGD, Adagrad and SparseAdam. */
 #include "core/tables/optimizer.h"
 
+#include <float.h>
 #include <math.h>
 
 #define ADAM_COUNT_MAX 0x1p24f
@@ -56,26 +57,28 @@ static ALWAYS_INLINE void step_rowwise_adagrad(const struct row_change *change, 
     to[width] = sum;
 }
 
-/** Counts a step in the row, and sets change->cached_rate for it. */
-static void count_adam_step(struct row_change *change, table_float *to, const table_float *old)
+/** Counts a step in the row, and returns its learning rate with the bias correction. */
+static float count_adam_step(struct row_change *change, table_float *to, const table_float *old)
 {
     const struct table_format *format = change->format;
     float count = old[3 * format->width];
     count = count >= ADAM_COUNT_MAX ? ADAM_COUNT_MAX : count > 0 ? count + 1 : 1;
     to[3 * format->width] = count;
     uint64_t step = change->step_number ? change->step_number : (uint64_t)count;
-    if (step != change->cached_step)
-        change->cached_rate = (float)(change->learning_rate * sqrt(1 - pow(format->beta2, (double)step)) /
-                                      (1 - pow(format->beta1, (double)step)));
-    change->cached_step = step;
+    struct cached_rate *cached = &change->cached_rates[step % ROW_CHANGE_CACHED_RATES];
+    if (step != cached->step)
+        cached->rate = (float)(change->learning_rate * sqrt(1 - pow(format->beta2, (double)step)) /
+                               (1 - pow(format->beta1, (double)step)));
+    cached->step = step;
+    return cached->rate;
 }
 
-static ALWAYS_INLINE void step_adam(const struct row_change *change, table_float *restrict to,
+static ALWAYS_INLINE void step_adam(const struct row_change *change, float rate, table_float *restrict to,
                                     table_float *restrict means, table_float *restrict squares,
                                     const table_float *restrict old, const table_float *restrict gradient)
 {
     const struct table_format *format = change->format;
-    float rate = change->cached_rate, epsilon = (float)format->epsilon;
+    float epsilon = (float)format->epsilon;
     float first = (float)(1 - format->beta1), second = (float)(1 - format->beta2);
     for (size_t i = 0, width = format->width; i < width; i++) {
         float mean = old[width + i] + first * (gradient[i] - old[width + i]);
@@ -86,8 +89,17 @@ static ALWAYS_INLINE void step_adam(const struct row_change *change, table_float
     }
 }
 
-/** Executes OPTIMIZE or ADD. */
-static ALWAYS_INLINE void compute(struct row_change *change, const table_float *old, const table_float *values,
+/** Like table_is_finite(), but the compiler vectorizes it for the caller's instruction set. */
+static ALWAYS_INLINE bool is_finite(const table_float *floats, size_t count)
+{
+    int32_t outside = 0;
+    for (size_t i = 0; i < count; i++)
+        outside |= !(fabsf(floats[i]) <= FLT_MAX);
+    return !outside;
+}
+
+/** Executes OPTIMIZE or ADD. Returns false if the new row is not finite. */
+static ALWAYS_INLINE bool compute(struct row_change *change, const table_float *old, const table_float *values,
                                   uint32_t count, float *sum, table_float *to)
 {
     const struct table_format *format = change->format;
@@ -106,20 +118,20 @@ static ALWAYS_INLINE void compute(struct row_change *change, const table_float *
     } else if (format->optimizer == TABLE_ROWWISE_ADAGRAD) {
         step_rowwise_adagrad(change, to, old, values);
     } else if (format->optimizer == TABLE_ADAM) {
-        count_adam_step(change, to, old);
-        step_adam(change, to, to + width, to + 2 * width, old, values);
+        step_adam(change, count_adam_step(change, to, old), to, to + width, to + 2 * width, old, values);
     } else {
         add_scaled(width, -(float)change->learning_rate, to, old, values);
     }
+    return is_finite(to, table_row_floats(format));
 }
 
 #ifdef __x86_64__
 /* Without FMA, it rounds like the portable code. */
-static __attribute__((target("avx2"))) void compute_avx2(struct row_change *change, const table_float *old,
+static __attribute__((target("avx2"))) bool compute_avx2(struct row_change *change, const table_float *old,
                                                          const table_float *values, uint32_t count, float *sum,
                                                          table_float *to)
 {
-    compute(change, old, values, count, sum, to);
+    return compute(change, old, values, count, sum, to);
 }
 #endif
 
@@ -136,9 +148,7 @@ bool row_change_apply(struct row_change *change, const table_float *old, const t
     }
 #ifdef __x86_64__
     if (__builtin_cpu_supports("avx2"))
-        compute_avx2(change, old, values, count, scratch, to);
-    else
+        return compute_avx2(change, old, values, count, scratch, to);
 #endif
-        compute(change, old, values, count, scratch, to);
-    return table_is_finite(to, table_row_floats(format));
+    return compute(change, old, values, count, scratch, to);
 }

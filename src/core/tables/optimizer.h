@@ -5,15 +5,21 @@
 
 #include "core/structures/table.h"
 
+#define ROW_CHANGE_CACHED_RATES 32u
+
+/** Adam's rate with the bias correction for one step number. */
+struct cached_rate {
+    uint64_t step;
+    float rate;
+};
+
 /** What a request does to each of its rows. */
 struct row_change {
     const struct table_format *format;
     enum table_operation operation;
     double learning_rate;
-    uint64_t step_number; /* For Adam, or 0 for each row's own count. */
-    /* Adam's rate with the bias correction for one step number. Start with zeros. */
-    uint64_t cached_step;
-    float cached_rate;
+    uint64_t step_number;                                     /* For Adam, or 0 for each row's own count. */
+    struct cached_rate cached_rates[ROW_CHANGE_CACHED_RATES]; /* By step number. Start with zeros. */
 };
 
 /** Returns the number of floats that the request has for each id. */

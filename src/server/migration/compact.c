@@ -23,6 +23,7 @@ struct slice {
     uint8_t header[DICT_HEADER_BYTES];
     struct long_garbage garbage;
     struct dict_compaction compaction;
+    struct step_store store[MULTI_RANGES_MAX];
 };
 
 static enum step_result run_compact_block(struct segment_step *step, const uint8_t *bytes)
@@ -37,8 +38,7 @@ static enum step_result run_compact_block(struct segment_step *step, const uint8
         dict_discard_foreign_keys(&dict, &full, &slice->compaction) != DICT_DONE)
         return STEP_NOTHING;
     if (slice->compaction.from_bytes > 0)
-        step->store[step->store_count++] =
-            (struct step_store){block->offset, slice->compaction.from_bytes, slice->compaction.from};
+        step->store_count = dict_list_block_stores(slice->store, bytes, block->offset, &slice->compaction, false);
     return STEP_DONE;
 }
 
@@ -68,7 +68,12 @@ static enum segment_outcome compact_block(struct slice *slice, const struct exec
     enum segment_outcome outcome = SEGMENT_DONE;
     if (dict->has_pieces)
         outcome = long_garbage_find(&slice->lookup, slice->compactor->block, slice->compaction.from, &slice->garbage);
-    return outcome == SEGMENT_DONE ? worker_execute_step(executor, &step) : outcome;
+    if (outcome != SEGMENT_DONE)
+        return outcome;
+    const struct step_arrays arrays = {.span = step.span, .store = slice->store};
+    struct segment_items items = {.step = &step, .wide = &arrays};
+    struct lane_view view;
+    return segment_execute(executor->node->segment, executor->writer, NULL, &items, &view, true);
 }
 
 /* Blocks that come into use meanwhile need no pass: freeing space copies no foreign key. */

@@ -138,4 +138,10 @@ MUST_CHECK enum segment_outcome dict_lookup_free_space(struct dict_lookup *looku
 MUST_CHECK enum segment_outcome dict_lookup_free_space_for(struct dict_lookup *lookup,
                                                            const struct dict_planned_entry *others, uint32_t count);
 
+/** Lists the stores that turn the locked block at `offset` of the segment's `bytes` into compaction->from, or into
+ *  compaction->to if `is_target`. If the entries have kept their positions, these are only the first line and those
+ *  that differ, which spares the journal and the backup the rest. Returns their number, under MULTI_RANGES_MAX / 2. */
+uint32_t dict_list_block_stores(struct step_store *stores, const uint8_t *bytes, uint64_t offset,
+                                const struct dict_compaction *compaction, bool is_target);
+
 #endif

@@ -13,6 +13,7 @@
 #define SEARCH_BLOCKS 4096u  /* For one query. A request then takes some tens of milliseconds. */
 #define QUERIES_PER_READ 32u /* Scoring this many costs about as much as reading the rows. */
 #define SCAN_BLOCKS_MAX 256u
+#define STREAMS 4u /* See interleave(). */
 /* Some numbers, such as subnormal ones, cost many times the usual. So a search is also limited by its CPU time. */
 #define SEARCH_TARGET_NS (80 * NS_PER_MS)
 #define SEARCH_LIMIT_NS (2 * SEARCH_TARGET_NS)
@@ -125,8 +126,9 @@ struct search {
     struct table_id *excluded; /* Sorted. */
     size_t excluded_count;
     uint64_t started_cpu_ns, spent_cpu_ns, next_reading_ns;
-    uint32_t blocks;    /* The size of the walk, or after it was abandoned, of the next one. */
-    struct id_list ids; /* Of the current block, if rows have several segments. */
+    uint32_t blocks;                             /* The size of the walk, or after it was abandoned, of the next one. */
+    struct id_list ids;                          /* Of the current block, if rows have several segments. */
+    const uint8_t *rows[DICT_BLOCK_ENTRIES_MAX]; /* Of the current block, in the order of scoring. */
     uint8_t id_bytes[DICT_BLOCK_BYTES], stored[TABLE_WIDTH_MAX * sizeof(float)];
     float decoded[DICT_BLOCK_BYTES / sizeof(uint16_t)];
 };
@@ -202,30 +204,39 @@ static void filter_entries(struct table_walk *walk)
     walk->count = count;
 }
 
+/** Returns which of a block's `count` entries is scored at this position. The order reads four quarters of the block
+ *  side by side, because the CPU's prefetchers can fetch several streams twice as fast as one. */
+static uint32_t interleave(uint32_t position, uint32_t count)
+{
+    return position < count / STREAMS * STREAMS ? position % STREAMS * (count / STREAMS) + position / STREAMS
+                                                : position;
+}
+
 /** Scores the rows of one segment in place. Only those that score well are checked for being in the slice. */
 static void search_block(struct table_walk *walk)
 {
     struct search *search = walk->visitor.arg;
     const struct table_format *format = &walk->format;
+    bool is_in_place = format->weight_type == TABLE_FLOAT32;
     uint32_t most = sizeof search->decoded / sizeof(float) / format->width;
     most = MIN(most, SCORER_ROWS);
     if (walk->is_partial)
         filter_entries(walk);
-    for (uint32_t first = 0, count; first < walk->count; first += count) {
-        const uint8_t *decoded[SCORER_ROWS];
-        count = MIN(walk->count - first, most);
-        for (uint32_t i = 0; format->weight_type != TABLE_FLOAT32 && i < count; i++) {
-            table_decode(format->weight_type, walk->value[first + i], format->width,
-                         search->decoded + i * format->width);
-            decoded[i] = (const uint8_t *)(search->decoded + i * format->width);
+    const uint32_t total = walk->count;
+    for (uint32_t i = 0; i < total; i++)
+        search->rows[i] = walk->value[interleave(i, total)];
+    for (uint32_t first = 0, count; first < total; first += count) {
+        const uint8_t **rows = search->rows + first;
+        count = MIN(total - first, most);
+        for (uint32_t i = 0; !is_in_place && i < count; i++) {
+            table_decode(format->weight_type, rows[i], format->width, search->decoded + i * format->width);
+            rows[i] = (const uint8_t *)(search->decoded + i * format->width);
         }
-        bool is_in_place = format->weight_type == TABLE_FLOAT32;
-        const uint8_t *const *rows = is_in_place ? walk->value + first : decoded;
-        uint64_t hits = scorer_run(&search->scorer, rows, count, is_in_place ? walk->count - first : 0, &search->best);
+        uint64_t hits = scorer_run(&search->scorer, rows, count, is_in_place ? total - first : 0, &search->best);
         for (; hits; hits &= hits - 1) {
             uint32_t index = (uint32_t)__builtin_ctzll(hits);
             struct table_id id;
-            if (table_walk_accepts(walk, first + index, &id) && !is_excluded(search, id))
+            if (table_walk_accepts(walk, interleave(first + index, total), &id) && !is_excluded(search, id))
                 add_matches(search, rows, index, id);
         }
     }

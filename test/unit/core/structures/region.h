@@ -91,6 +91,14 @@ static inline uint64_t region_hash(const struct region *region, const struct dic
     return dict_piece_hash(&region->dict, &piece);
 }
 
+static inline void region_store_block(uint8_t *block, const uint8_t *rewritten, uint32_t length,
+                                      const struct dict_omitted_lines *omitted)
+{
+    for (uint32_t at = 0; at < length; at += DICT_LINE_BYTES)
+        if (!dict_line_is_omitted(omitted, at))
+            memcpy(block + at, rewritten + at, MIN(length - at, DICT_LINE_BYTES));
+}
+
 static inline enum dict_status region_free_space(struct region *region, uint32_t from, const struct dict_step *step,
                                                  uint64_t now_us)
 {
@@ -116,10 +124,10 @@ static inline enum dict_status region_free_space(struct region *region, uint32_t
     region->compactions++;
     if (region->reads)
         dict_reads_replace(&region->reads[from], &compaction->reads);
-    memcpy(region_block(region, from), compaction->from, compaction->from_bytes);
+    region_store_block(region_block(region, from), compaction->from, compaction->from_bytes, &compaction->from_omitted);
     if (compaction->to_bytes > 0) {
         MC_ASSERT((uint64_t)compaction->slot + compaction->words <= dict->slots);
-        memcpy(region_block(region, to), compaction->to, compaction->to_bytes);
+        region_store_block(region_block(region, to), compaction->to, compaction->to_bytes, &compaction->to_omitted);
         memcpy(region->bytes + dict_slot_offset(compaction->slot), compaction->word,
                compaction->words * sizeof *compaction->word);
         dict_set_used(region->bytes, to);

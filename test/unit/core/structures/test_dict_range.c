@@ -109,12 +109,70 @@ static void foreign_keys_count_as_expired_until_they_are_discarded(void **state)
     region_close(&region);
 }
 
+static const uint8_t *make_row(uint64_t key, uint32_t bytes)
+{
+    static uint8_t row[DICT_VALUE_BYTES_MAX];
+    for (uint32_t i = 0; i < bytes; i++)
+        row[i] = (uint8_t)(key * 31 + i * (key % 7 + 1));
+    return row;
+}
+
+/** Fills a table's part until its blocks exchange rows, and then discards the foreign ones. Keys of 8 to 8 + `spread`
+ *  bytes give entries of different sizes. */
+static void check_rewritten_rows(uint32_t row_bytes, uint32_t spread)
+{
+    struct region region;
+    uint64_t key[8] = {};
+    uint32_t count = REGION_BYTES / 4 * 3 / (row_bytes + 48 + spread), omitted_lines = 0;
+    region_open(&region, REGION_BYTES, false);
+    assert_true(dict_init_header(region.bytes, REGION_BYTES, 0, 1, &(struct dict_options){.parts = 1, .segments = 1}));
+    region_reload(&region);
+    for (key[0] = 0; key[0] < count; key[0]++) {
+        struct dict_step step = {.kind = DICT_PUT,
+                                 .key = (uint8_t *)key,
+                                 .key_bytes = (uint32_t)(8 + key[0] % (spread + 1)),
+                                 .value = {DICT_DATA, row_bytes, make_row(key[0], row_bytes)}};
+        assert_int_equal(region_execute(&region, &step, NOW_US), DICT_DONE);
+    }
+    dict_set_range(region.bytes, range, true);
+    region_reload(&region);
+    for (uint32_t block = 0; block < region.dict.used; block++) {
+        const struct dict_full_block full = {.from_block = region_block(&region, block)};
+        struct dict_compaction *out = region.compaction;
+        assert_int_equal(dict_discard_foreign_keys(&region.dict, &full, out), DICT_DONE);
+        region_store_block(region_block(&region, block), out->from, out->from_bytes, &out->from_omitted);
+        for (uint32_t at = 0; at < out->from_bytes; at += DICT_LINE_BYTES)
+            omitted_lines += dict_line_is_omitted(&out->from_omitted, at);
+    }
+    assert_int_equal(omitted_lines > 0, row_bytes > 200);
+    for (key[0] = 0; key[0] < count; key[0]++) {
+        struct dict_entry entry;
+        uint32_t key_bytes = (uint32_t)(8 + key[0] % (spread + 1));
+        bool is_own = hash_range_contains(range, crc32_compute(key, key_bytes));
+        assert_int_equal(region_get(&region, key, key_bytes, NOW_US, &entry), is_own ? DICT_DONE : DICT_REFUSED);
+        if (is_own)
+            assert_memory_equal(entry.value.data, make_row(key[0], row_bytes), row_bytes);
+    }
+    region_close(&region);
+}
+
+static void wide_rows_that_stay_in_place_are_omitted_from_a_rewritten_block(void **state)
+{
+    (void)state;
+    static const uint32_t sizes[] = {64, 228, 512, 1540, DICT_VALUE_BYTES_MAX};
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        check_rewritten_rows(sizes[i], 0);
+        check_rewritten_rows(sizes[i], 40);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(equal_parts_match_the_multiplication),
         cmocka_unit_test(the_id_changes_with_the_range),
         cmocka_unit_test(foreign_keys_count_as_expired_until_they_are_discarded),
+        cmocka_unit_test(wide_rows_that_stay_in_place_are_omitted_from_a_rewritten_block),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
