@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import numpy as np
@@ -10,6 +11,7 @@ import numpy as np
 from lib.python_client import mcomp
 
 Array = np.ndarray[Any, Any]
+CLOCK_TIME_AT = 80  # offset of the saved time of a part's clock, in microseconds
 OPTIMIZERS = mcomp.SGD(0.1), mcomp.Adagrad(0.1), mcomp.Adagrad(0.1, rowwise=True), mcomp.Adam(0.01)
 
 
@@ -45,6 +47,18 @@ def export_sorted(table: Any, state: bool = True) -> tuple[Array, Array]:
     ids, rows = (np.concatenate(column) for column in zip(*batches))
     order = np.argsort(ids)
     return ids[order], rows[order]
+
+
+def list_parts(grid: Any, name: str) -> list[Any]:
+    """Returns the regions of a table."""
+    return [info for info in grid.regions() if re.fullmatch(rf"dict(-[^/]+)?/{re.escape(name)}", info.name)]
+
+
+def advance_clocks(grid: Any, parts: list[Any], seconds: float) -> None:
+    """Lets time pass for these parts of a table with track_idle. Each must have had a row, and `grid` must not
+    protect structures."""
+    for info in parts:
+        grid.fetch_add(info.address + CLOCK_TIME_AT, round(seconds * 1e6))
 
 
 def check_search(table: Any, ids: Array, weights: Array, queries: Array, k: int, metric: str) -> None:

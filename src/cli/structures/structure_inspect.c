@@ -105,8 +105,8 @@ static void parse_header(struct item *item, bool scans_jobs)
     memcpy(&shrink, item->header + SHRINK_RECORD_AT, sizeof shrink);
     info->floor_bytes = shrink.floor_bytes;
     memcpy(&clock, item->header + DICT_CLOCK_AT, sizeof clock);
-    item->needs_scan =
-        !dict->is_log && (dict->attempts ? scans_jobs : !dict_clock_is_unused(&clock) || dict->has_foreign_keys);
+    bool may_expire = !info->is_table && !dict_clock_is_unused(&clock);
+    item->needs_scan = !dict->is_log && (dict->attempts ? scans_jobs : may_expire || dict->has_foreign_keys);
 }
 
 /* ---- counting ---- */

@@ -20,12 +20,12 @@ static const struct table_column columns[] = {{"NAME", false, 0}, {"ROWS", true,
 static json_t *describe_as_json(const char *name, const struct table_format *format,
                                 const struct mcomp_dict_state *state)
 {
-    return json_pack("{s:o, s:o, s:i, s:s, s:s, s:s, s:f, s:f, s:[f, f], s:f, s:o, s:o}", "name",
+    return json_pack("{s:o, s:o, s:i, s:s, s:s, s:s, s:f, s:f, s:[f, f], s:f, s:o, s:b, s:o}", "name",
                      output_json_text(name), "rows", output_json_number(state->entries), "width", (int)format->width,
                      "ids", table_id_type_name(format), "dtype", table_weight_type_name(format), "optimizer",
                      table_optimizer_name(format), "lr", format->learning_rate, "eps", format->epsilon, "betas",
                      format->beta1, format->beta2, "scale", format->scale, "seed", output_json_number(format->seed),
-                     "used_bytes", output_json_number(state->used_bytes));
+                     "track_idle", format->track_idle, "used_bytes", output_json_number(state->used_bytes));
 }
 
 static bool add_line(struct table *lines, const char *name, const struct table_format *format,

@@ -58,7 +58,8 @@ struct identified_process identify_parse_status(const Mcomp__V1__StatusResult *s
 {
     struct identified_process result = {.node = status->node,
                                         .process = status->second_process ? CONFIG_SECOND : CONFIG_HOME,
-                                        .segment_id = status->segment_id};
+                                        .segment_id = status->segment_id,
+                                        .has_idle_tracking = status->has_idle_tracking};
     if (status->location) {
         result.addresses_hash = status->location->addresses_hash;
         result.own_address = parse_or_zero(status->location->own_address);

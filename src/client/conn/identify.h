@@ -20,6 +20,7 @@ struct identified_process {
     enum config_process process;
     uint64_t segment_id;
     uint32_t addresses_hash;
+    bool has_idle_tracking;
     struct config_endpoint own_address;
     struct config_node reported; /* addresses of the requested node; zero if the process does not know it */
 };

@@ -65,4 +65,12 @@ typedef enum mcomp_status region_drop_check(const struct region_call *call, cons
 MUST_CHECK enum mcomp_status region_drop_for_user(const struct region_call *call, const struct region_key *key,
                                                   region_drop_check *check, bool is_table);
 
+struct config;
+
+/** Checks that both processes of each node know track_idle, since any of them may get a part of the table. Ignores
+ *  those that do not respond, so that a table can be created while a machine is down. Blocks. Errors:
+ * FAILED_PRECONDITION. */
+MUST_CHECK enum mcomp_status region_check_idle_tracking(const struct mcomp *grid, const struct config *config,
+                                                        struct mcomp_error *error);
+
 #endif

@@ -87,12 +87,14 @@ static bool take_created_entry(const struct query *query, const Mcomp__V1__Respo
     return true;
 }
 
-static enum mcomp_status send_create(const struct region_call *call, Mcomp__V1__CreateRegion *request,
+static enum mcomp_status send_create(const struct region_call *call, bool tracks_idle, Mcomp__V1__CreateRegion *request,
                                      struct region_entry *entry, uint64_t *expected_bytes)
 {
     struct creation creation = {.grid = call->grid, .name = request->name};
     request->created_ns = make_creation_time();
     struct query query = query_create(WIRE_OP_CREATE_REGION, request, take_created_entry, &creation);
+    if (tracks_idle)
+        query.request.op_case = MCOMP__V1__REQUEST__OP_CREATE_TRACKING_TABLE;
     enum mcomp_status status = query_directory_node(call, WIRE_OP_CREATE_REGION, &query, request->length);
     if (status == MCOMP_OK) {
         *entry = creation.entry;
@@ -116,7 +118,7 @@ enum mcomp_status region_remote_create(const struct region_call *call, const str
     request.type = info->type;
     request.n_shape = info->dimensions;
     request.shape = info->shape;
-    return send_create(call, &request, entry, &unused);
+    return send_create(call, false, &request, entry, &unused);
 }
 
 enum mcomp_status region_remote_create_part(const struct region_call *call, const struct region_part_spec *spec,
@@ -134,7 +136,7 @@ enum mcomp_status region_remote_create_part(const struct region_call *call, cons
         first = make_key(spec->first);
         request.first_part = &first;
     }
-    return send_create(call, &request, entry, expected_bytes);
+    return send_create(call, spec->tracks_idle, &request, entry, expected_bytes);
 }
 
 /* ---- existing regions ---- */

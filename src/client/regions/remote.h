@@ -23,6 +23,7 @@ struct region_part_spec {
     uint64_t bytes;                        /* 0 for the default */
     bool may_start_small;                  /* the structure can grow by migration */
     bool for_write;                        /* see CreateRegion.for_write */
+    bool tracks_idle;                      /* this is part 0 of a table with track_idle */
     const struct mcomp_region_info *first; /* for a further part of a dictionary: part 0; otherwise NULL */
     uint32_t parts; /* for part 0 of a dictionary: how many parts the quotas must allow; otherwise 0 */
 };

@@ -79,6 +79,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
                                           .bytes = requested_part_bytes(dict),
                                           .may_start_small = may_start_small(dict),
                                           .for_write = !dict->is_for_wait,
+                                          .tracks_idle = !first && dict->table && dict->table->track_idle,
                                           .first = first ? &first->region : NULL,
                                           .parts = first ? 0 : dict->nodes};
     struct region_entry entry;

@@ -12,7 +12,7 @@ enum structure_status structure_count_block(struct structure_source source, cons
     struct dict_expired_counts expired = {0};
     struct dict_counts stored;
     const uint8_t *bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_HEADER_BYTES, buffer);
-    bool reads_entries = bytes && (dict->attempts || time->may_expire || dict->has_foreign_keys) &&
+    bool reads_entries = bytes && (dict->attempts || (time->may_expire && !dict->segments) || dict->has_foreign_keys) &&
                          dict_parse_counts(dict, bytes, &stored) && stored.entries > 0;
     if (reads_entries)
         bytes = source.read(source.self, dict_block_offset(dict, block), DICT_BLOCK_BYTES, buffer);

@@ -5,6 +5,8 @@
 
 #define LOOKAHEAD_ENTRIES 8u
 
+static_assert(offsetof(struct entry_header, version) + TABLE_TIME_BYTES == DICT_ENTRY_HEADER_BYTES);
+
 uint32_t table_entry_space(uint32_t key_bytes, uint32_t value_bytes)
 {
     return entry_units(key_bytes + value_bytes) * UNIT;

@@ -1,10 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Adds, removes and lists many entries of one block of a table. Like dict.h, this only computes what to store, and
- *  trusts no input. A table's entries never expire or change their length, and all have the version 1. */
+ *  trusts no input. A table's entries never expire or change their length. Their version is 1, or with track_idle the
+ *  time of their last change. */
 #ifndef CORE_STRUCTURES_TABLE_BLOCK_H
 #define CORE_STRUCTURES_TABLE_BLOCK_H
 
 #include "core/structures/table.h"
+
+#define TABLE_TIME_BYTES 8u /* An entry's time ends its header, so the key follows it directly. */
+
+/** Returns when an entry of a table with track_idle was last changed, in microseconds by its part's clock. */
+static inline uint64_t table_entry_time(const uint8_t *value, uint32_t key_bytes)
+{
+    return le64_get(value - key_bytes - TABLE_TIME_BYTES);
+}
+
+/** Returns the time before which a row must have been changed to be idle. */
+static inline uint64_t table_idle_before(uint64_t now_us, uint64_t idle_ms)
+{
+    return idle_ms < now_us / US_PER_MS ? now_us - idle_ms * US_PER_MS : 0;
+}
 
 /** A new value for one of the 2-byte links of a block's chains. */
 struct table_link {

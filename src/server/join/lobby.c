@@ -94,7 +94,7 @@ static struct outgoing *build_status(const struct lobby *lobby, uint64_t id)
     status.nodes = config->nodes;
     status.segment_size = config->segment_size;
     status.server = (char *)SERVER_NAME;
-    status.has_tables = true;
+    status.has_tables = status.has_idle_tracking = true;
     status.process_id = (uint64_t)getpid();
     status.uptime_ms = (clock_mono_ns() - lobby->started_ns) / NS_PER_MS;
     status.connections = lobby->count;

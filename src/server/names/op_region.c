@@ -93,8 +93,11 @@ static enum mcomp_status parse_drop(struct region_request *request, const Mcomp_
 static enum mcomp_status parse_request(struct region_request *request, const struct wire_request *message,
                                        struct err *err)
 {
-    if (message->op == WIRE_OP_CREATE_REGION) /* create_table is the same message at the same place */
-        return parse_create(request, message->full->create_region, err);
+    if (message->op == WIRE_OP_CREATE_REGION) { /* the requests that create tables have the same message */
+        enum mcomp_status status = parse_create(request, message->full->create_region, err);
+        request->tracks_idle = message->full->op_case == MCOMP__V1__REQUEST__OP_CREATE_TRACKING_TABLE;
+        return status;
+    }
     if (message->op == WIRE_OP_DROP_REGION)
         return parse_drop(request, message->full->drop_region, err);
     *request = (struct region_request){.op = message->op, .length = message->full->grow_region->length};

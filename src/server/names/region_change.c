@@ -729,7 +729,10 @@ enum mcomp_status region_change_run(const struct region_runner *runner, const st
         status = region_drop_for_user(&change.call, &request->key, request->drop_check, request->is_table);
         result->entry = change.old;
     } else {
-        status = create_or_grow(&change);
+        status =
+            request->tracks_idle ? region_check_idle_tracking(runner->grid, runner->config, &result->error) : MCOMP_OK;
+        if (status == MCOMP_OK)
+            status = create_or_grow(&change);
         if (status == MCOMP_OK)
             refresh_name_tables(&change);
     }

@@ -15,6 +15,7 @@ struct region_request {
     uint64_t length;
     region_drop_check *drop_check; /* NULL for an unconditional drop */
     bool is_table;                 /* the request drops a table */
+    bool tracks_idle;              /* the request is create_tracking_table */
     /* The rest is as in CreateRegion: */
     uint64_t alignment, address, shape[MCOMP_REGION_DIMENSIONS_MAX];
     uint32_t node_plus_one, dimensions, parts;

@@ -80,7 +80,7 @@ static enum segment_outcome count_block(const struct executor *executor, const s
     struct count_cache *cache = executor->node->count_cache;
     uint64_t offset = structure->offset + dict_block_offset(dict, block), now_ms = time->now_us / US_PER_MS;
     struct count_key key;
-    if (!cache || dict->attempts || (time->is_unused && !dict->has_foreign_keys) ||
+    if (!cache || dict->attempts || ((time->is_unused || dict->segments) && !dict->has_foreign_keys) ||
         !build_key(executor->node, dict, offset, &key))
         return scan_block(executor, structure, dict, block, time, copy, usage, err);
     pthread_mutex_lock(&cache->lock);

@@ -114,10 +114,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     # there is no such node
     "create_region": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),
     "create_table": ({"name": "dict/x", "created_ns": 1, "structure": True, "length": 1 << 40}, WRITERS | {"clerk"}),
-    "create_tracking_table": (
-        {"name": "dict/x", "created_ns": 1, "structure": True, "length": 1 << 40},
-        WRITERS | {"clerk"},
-    ),
+    "create_tracking_table": ({"name": "x", "created_ns": 1, "node_plus_one": 3, "length": 1}, WRITERS | {"clerk"}),
     "grow_region": ({"region": {"name": "x"}, "length": 1}, WRITERS | {"clerk"}),
     "drop_region": ({"region": {"name": "x"}}, WRITERS | {"clerk"}),
     "look_up": ({"name": "x"}, READERS | {"clerk"}),
@@ -523,6 +520,7 @@ class Rights(unittest.TestCase):
             "ca_end_s",
             "node_count",
             "has_tables",
+            "has_idle_tracking",
         }
         self.assertEqual(
             {name for name, value in hidden.items() if value and not isinstance(value, dict)} - kept, set()

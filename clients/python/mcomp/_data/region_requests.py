@@ -34,20 +34,30 @@ class _RegionOp(NodeOp):
         return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, **{name: self.wanted}))]
 
 
-def _send(options: Options, kind: int, fields: dict[str, Any], length: int = 0) -> Steps[Any]:
+class _CreateTrackingTableOp(_RegionOp):
+    """CreateRegion under the request number for a table with track_idle. It has the same result."""
+
+    def encode(self, piece: Piece, timeout_ms: int) -> list[wire.Buffer]:
+        return [wire.frame(wire.Request(id=piece.id, timeout_ms=timeout_ms, create_tracking_table=self.wanted))]
+
+
+def _send(
+    options: Options, kind: int, fields: dict[str, Any], length: int = 0, tracks_idle: bool = False
+) -> Steps[Any]:
     """Sends a request for which the directory's node checks or zeroes `length` bytes, and returns its result."""
+    op_type = _CreateTrackingTableOp if tracks_idle else _RegionOp
     operation = wire.Request.DESCRIPTOR.fields_by_number[kind].name
     wire.Request(**{operation: fields})  # raise TypeError here: inside the engine, it would fail all calls in flight
     node, factor = options.config.nodes - 1, 1 + min(length, options.config.total_size) // BYTES_PER_TIMEOUT
     call: Call[Any] = Call(
         (),
-        lambda engine, timeout: _RegionOp(engine, timeout * factor, node, kind, fields, lambda _: True).begin(),
+        lambda engine, timeout: op_type(engine, timeout * factor, node, kind, fields, lambda _: True).begin(),
         result,
     )
     try:
         return (yield call.named(operation))
     except Error as error:
-        raise explain_old_server(error, node, f"operation {operation}") from None
+        raise explain_old_server(error, node, "track_idle" if tracks_idle else f"operation {operation}") from None
 
 
 def region_key(info: RegionInfo) -> dict[str, Any]:
@@ -72,14 +82,17 @@ def check_visible(options: Options, name: str) -> Steps[None]:
         yield from _send(options, wire.CHECK_NAME, {"name": names.encode(regions.check_name(name))})
 
 
-def send_create(options: Options, fields: dict[str, Any]) -> Steps[tuple[RegionInfo, int]]:
-    """Sends CreateRegion. Returns the region and the value for OpenPart.expected_bytes."""
+def send_create(options: Options, fields: dict[str, Any], tracks_idle: bool = False) -> Steps[tuple[RegionInfo, int]]:
+    """Sends CreateRegion, with `tracks_idle` for part 0 of such a table. Returns the region and the value for
+    OpenPart.expected_bytes."""
     config = options.config
     # the creation time tells a repeated request from another client's, so its last digits are random
     created_ns = (
         time.time_ns() // CLOCK_STEP_NS * CLOCK_STEP_NS + int.from_bytes(os.urandom(4), "little") % CLOCK_STEP_NS
     )
-    found = yield from _send(options, wire.CREATE_REGION, {**fields, "created_ns": created_ns}, fields["length"])
+    found = yield from _send(
+        options, wire.CREATE_REGION, {**fields, "created_ns": created_ns}, fields["length"], tracks_idle
+    )
     directory = yield from regions.decode_listed(config, found.directory_slots, [found])
     return directory.entries[0].info, found.expected_bytes
 

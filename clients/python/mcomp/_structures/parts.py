@@ -159,6 +159,7 @@ class Structure:
     original: Structure | None = None  # the handle of another Grid from which a transaction has copied this one
     is_compared = False  # compare_options() has run. It runs only once, since the structure may grow later
     must_exist = False  # opening raises NotFound instead of creating the structure. Only for tables
+    tracks_idle = False  # opening creates a table with track_idle
     name_problem = ""  # the reason why each use of this handle is refused, or empty
 
     def __init__(

@@ -52,8 +52,9 @@ def create_region(
         "parts": 0 if parent else structure.nodes,
         "for_write": not is_read,
     }
+    tracks_idle = structure.tracks_idle and parent is None
     try:
-        return (yield from region_requests.send_create(structure.grid._options, fields))
+        return (yield from region_requests.send_create(structure.grid._options, fields, tracks_idle))
     except AlreadyExists:
         return (yield from regions.look_up(structure.grid.config, name)), 0
     except Aborted:

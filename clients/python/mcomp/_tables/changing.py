@@ -32,7 +32,7 @@ from .reading import convert_floats
 if TYPE_CHECKING:
     from .._conn.engine import Engine
 
-OPTIMIZE, ADD, ASSIGN, LOAD, REMOVE = range(1, 6)  # TableChange.Operation
+OPTIMIZE, ADD, ASSIGN, LOAD, REMOVE, REMOVE_IDLE = range(1, 7)  # TableChange.Operation
 NOT_DONE, DONE, UNKNOWN = range(3)
 IDS_MAX = 8192  # of one request, with repetitions
 WINDOW = 3  # requests in flight for each group of ids
@@ -176,7 +176,7 @@ class Change:
     def __init__(self, table: TableParts, operation: int, ids: Any, values: Any = None, fields: bytes = b"") -> None:
         self.table, self.operation, self.fields = table, operation, bytes((0x10, operation)) + fields
         self.ids = Ids(table.description.id_type, ids)
-        self.values = None if operation == REMOVE else self._convert_values(values)
+        self.values = None if operation in (REMOVE, REMOVE_IDLE) else self._convert_values(values)
         self.row_bytes = 0 if self.values is None else 4 * self.values.shape[1]
         self.outcomes = np.zeros(len(self.ids), "u1")
         self.found: int = 0  # rows that existed
@@ -194,7 +194,7 @@ class Change:
 
     def estimate_rows(self) -> int:
         """Returns how many rows a node will probably take of one request."""
-        share = 1.0 if self.operation == REMOVE else self.table.new_share
+        share = 1.0 if self.values is None else self.table.new_share
         return max(1, round(1 / (share / self.table.step_new_rows + (1 - share) / self.table.step_rows)))
 
     def run(self) -> Steps[int]:

@@ -9,6 +9,7 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from .._base.units import check_flags
 from ..errors import FailedPrecondition, InvalidArgument, ProtocolError
 
 WIDTH_MAX = 4096
@@ -67,6 +68,7 @@ class Description(NamedTuple):
     epsilon: float = 0.0
     beta1: float = 0.0
     beta2: float = 0.0
+    track_idle: bool = False
 
     @classmethod
     def from_message(cls, message: Any) -> Description:
@@ -111,7 +113,7 @@ class Description(NamedTuple):
             return f"ids={ID_TYPES[self.id_type - 1]}"
         if name == "weight_type":
             return f"dtype={WEIGHT_TYPES[self.weight_type - 1]}"
-        if name in ("width", "seed", "scale"):
+        if name in ("width", "seed", "scale", "track_idle"):
             return f"{name}={getattr(self, name)}"
         return f"optimizer={self.get_optimizer()}"
 
@@ -138,7 +140,13 @@ def _optimizer_fields(optimizer: Optimizer) -> dict[str, Any]:
 
 
 def parse_arguments(
-    width: int | None, optimizer: Optimizer | None, ids: Any, dtype: Any, scale: float | None, seed: int | None
+    width: int | None,
+    optimizer: Optimizer | None,
+    ids: Any,
+    dtype: Any,
+    scale: float | None,
+    seed: int | None,
+    track_idle: bool | None = None,
 ) -> dict[str, Any]:
     """Returns the fields of a Description that the application has specified."""
     fields = {} if optimizer is None else _optimizer_fields(optimizer)
@@ -152,6 +160,9 @@ def parse_arguments(
         fields["scale"] = check_number(scale, "scale", limit=65504)
     if seed is not None:
         fields["seed"] = operator.index(seed) % (1 << 64)
+    if track_idle is not None:
+        check_flags(track_idle=track_idle)
+        fields["track_idle"] = bool(track_idle)
     if optimizer is not None and fields.get("weight_type", 1) != 1:
         raise InvalidArgument("a table with an optimizer stores float32: copy its rows to a 16-bit table for serving")
     return fields

@@ -26,6 +26,7 @@ class TableMixin:
         dtype: Any = None,
         scale: float | None = None,
         seed: int | None = None,
+        track_idle: bool | None = None,
         size: Size | None = None,
         nodes: int | None = None,
         timeout: Duration | None = None,
@@ -44,11 +45,14 @@ class TableMixin:
         ``dtype``: "float32" (the default), or without an optimizer "float16" or "bfloat16".
         ``scale``: initial weights are uniform from -scale to scale. By default 1/sqrt(width), or 0 without an optimizer.
         ``seed``: of the initial weights. By default it depends on the name.
+        ``track_idle``: record when each row was last changed, for :meth:`Table.remove_idle`. By default false.
         ``size``, ``nodes``: as for :meth:`dict`, but by default a table is on all nodes.
         """
         from .table import Table
 
-        parts = TableParts(self, name, parse_arguments(width, optimizer, ids, dtype, scale, seed), size, nodes)
+        parts = TableParts(
+            self, name, parse_arguments(width, optimizer, ids, dtype, scale, seed, track_idle), size, nodes
+        )
         self._steps(parts.open(), timeout)
         return Table(parts, optimizer)
 
@@ -66,6 +70,7 @@ class AsyncTableMixin:
         dtype: Any = None,
         scale: float | None = None,
         seed: int | None = None,
+        track_idle: bool | None = None,
         size: Size | None = None,
         nodes: int | None = None,
         timeout: Duration | None = None,
@@ -73,6 +78,8 @@ class AsyncTableMixin:
         """Like :meth:`mcomp.Grid.table`."""
         from .table import AsyncTable
 
-        parts = TableParts(self, name, parse_arguments(width, optimizer, ids, dtype, scale, seed), size, nodes)
+        parts = TableParts(
+            self, name, parse_arguments(width, optimizer, ids, dtype, scale, seed, track_idle), size, nodes
+        )
         await self._steps(parts.open(), timeout)
         return AsyncTable(parts, optimizer)

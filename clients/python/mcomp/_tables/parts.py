@@ -49,6 +49,7 @@ class TableParts(Structure):
         self.options = {"dict": {"parts": self.nodes}, "table": os.urandom(16)}
         self.must_exist, self.expected = "width" not in fields, fields
         self.description = Description() if self.must_exist else add_defaults(self.name, fields)
+        self.tracks_idle = self.description.track_idle
         self.new_share = 1.0  # of the rows in recent steps, which limits how many a node takes at once
 
     @property

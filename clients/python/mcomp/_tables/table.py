@@ -14,7 +14,7 @@ from .._base.handle import Handle
 from .._base.units import Duration
 from .._data.driver import Steps
 from ..errors import Error
-from . import reading, searching
+from . import idle, reading, searching
 from .changing import ADD, ASSIGN, LOAD, REMOVE, Change, step_change
 from .description import ID_TYPES, WEIGHT_TYPES, Optimizer
 from .ids import Array, Ids
@@ -74,6 +74,8 @@ class _TableBase(Handle):
         self.id_type = ID_TYPES[description.id_type - 1]
         #: How the weights are stored: "float32", "float16" or "bfloat16".
         self.dtype = WEIGHT_TYPES[description.weight_type - 1]
+        #: Whether the table records when each row was last changed.
+        self.track_idle = description.track_idle
         #: The optimizer, or None. Its ``lr`` is this handle's default. One with another ``lr`` may be assigned.
         self.optimizer = optimizer or description.get_optimizer()
         self._is_open = True
@@ -152,6 +154,15 @@ class Table(_TableBase):
     def remove(self, ids: Any, *, timeout: Duration | None = None) -> int:
         """Delete rows with their state, like ``del table[ids]``. Return how many were stored."""
         return self._run(Change(self._parts, REMOVE, ids).run(), timeout)
+
+    def remove_idle(self, idle_time: Duration | str, *, max_share: float = 0.5, timeout: Duration | None = None) -> int:
+        """Delete the rows that were not changed for ``idle_time``, and return how many. The table needs
+        ``track_idle=True``. Training may go on: a row that is changed during the call stays.
+
+        ``idle_time``: seconds, a timedelta, or a text such as "90min", "12h" or "7d".
+        ``max_share``: if a greater share of the rows is idle, raise :class:`FailedPrecondition` and remove nothing.
+        """
+        return self._run(idle.remove_idle(self._parts, idle_time, max_share), timeout)
 
     def top_k(
         self,
@@ -285,6 +296,12 @@ class AsyncTable(_TableBase):
     async def remove(self, ids: Any, *, timeout: Duration | None = None) -> int:
         """Like :meth:`mcomp.Table.remove`."""
         return await self._run(Change(self._parts, REMOVE, ids).run(), timeout)
+
+    async def remove_idle(
+        self, idle_time: Duration | str, *, max_share: float = 0.5, timeout: Duration | None = None
+    ) -> int:
+        """Like :meth:`mcomp.Table.remove_idle`."""
+        return await self._run(idle.remove_idle(self._parts, idle_time, max_share), timeout)
 
     async def top_k(
         self,

@@ -48,8 +48,12 @@ enum mcomp_status check_table_step(const struct node *node, const struct wire_re
 {
     const Mcomp__V1__TableStep *step = request->full->table_step;
     const Mcomp__V1__TableChange *change = step->change;
-    if (!change || (int)change->operation < TABLE_OPTIMIZE || (int)change->operation > TABLE_REMOVE)
+    if (!change || (int)change->operation < TABLE_OPTIMIZE ||
+        change->operation > MCOMP__V1__TABLE_CHANGE__OPERATION__OPERATION_REMOVE_IDLE)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "the step has no operation known to %s", SERVER_NAME);
+    if ((change->operation == MCOMP__V1__TABLE_CHANGE__OPERATION__OPERATION_REMOVE_IDLE) != (change->idle_ms > 0))
+        return err_set(err, MCOMP_INVALID_ARGUMENT,
+                       "a step needs idle_ms to remove idle rows, and takes none otherwise");
     if (!step->id && (int)change->operation <= TABLE_ADD)
         return err_set(err, MCOMP_INVALID_ARGUMENT, "a step that optimizes or adds needs a transaction id");
     if (!(change->learning_rate >= 0 && change->learning_rate <= FLT_MAX))

@@ -6,8 +6,10 @@
 
 #include "base/clock.h"
 #include "base/minmax.h"
+#include "core/structures/table_block.h"
 #include "core/tables/score.h"
 #include "server/structures/dict_message.h"
+#include "server/structures/structure_clock.h"
 #include "server/structures/table/table_walk.h"
 
 #define SEARCH_BLOCKS 4096u  /* For one query. A request then takes some tens of milliseconds. */
@@ -70,14 +72,52 @@ static void collect_ids(struct table_walk *walk, struct id_list *list)
 
 /* ---- TableScan ---- */
 
+struct scan {
+    struct id_list ids;
+    bool lists_idle_rows;
+    uint64_t idle_before_us, skipped;
+};
+
+/** Drops the entries of the current block that are not idle, and counts the rows among them. */
+static void skip_fresh_rows(struct table_walk *walk, struct scan *scan)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < walk->count; i++) {
+        struct table_id id;
+        if (table_entry_time(walk->value[i], walk->key_bytes[i]) >= scan->idle_before_us) {
+            scan->skipped += table_walk_accepts(walk, i, &id);
+            continue;
+        }
+        walk->value[count] = walk->value[i];
+        walk->key_bytes[count++] = walk->key_bytes[i];
+    }
+    walk->count = count;
+}
+
 static void scan_block(struct table_walk *walk)
 {
-    collect_ids(walk, walk->visitor.arg);
+    struct scan *scan = walk->visitor.arg;
+    if (scan->lists_idle_rows)
+        skip_fresh_rows(walk, scan);
+    collect_ids(walk, &scan->ids);
+}
+
+/** Limits the scan to the rows that were not changed for `idle_ms`. */
+static enum segment_outcome select_idle_rows(const struct table_walk *walk, uint64_t idle_ms, struct scan *scan)
+{
+    struct structure_time time = {0};
+    if (!walk->format.track_idle)
+        return table_fail(walk->err, MCOMP_FAILED_PRECONDITION, TABLE_NOT_TRACKING_TEXT);
+    enum segment_outcome outcome = structure_clock_read(walk->executor, &walk->part.structure, &time);
+    scan->lists_idle_rows = true;
+    scan->idle_before_us = table_idle_before(time.now_us, idle_ms);
+    return outcome;
 }
 
 /** Collects the ids of as many blocks as fit. */
-static enum segment_outcome scan_slice(struct table_walk *walk, struct id_list *list, uint64_t *cursor)
+static enum segment_outcome scan_slice(struct table_walk *walk, struct scan *scan, uint64_t *cursor)
 {
+    struct id_list *list = &scan->ids;
     const struct table_format *format = &walk->format;
     /* Ids take at most this part of a block. */
     uint32_t longest = table_listed_bytes_max(format);
@@ -89,7 +129,8 @@ static enum segment_outcome scan_slice(struct table_walk *walk, struct id_list *
     do { /* Rows that are added meanwhile may exceed that bound. */
         list->end = list->start;
         list->has_overflowed = false;
-        outcome = table_walk_run(walk, (uint32_t)blocks, (struct table_visitor){scan_block, NULL, list}, cursor);
+        scan->skipped = 0;
+        outcome = table_walk_run(walk, (uint32_t)blocks, (struct table_visitor){scan_block, NULL, scan}, cursor);
         blocks = (blocks + 1) / 2;
     } while (outcome == SEGMENT_DONE && list->has_overflowed);
     return outcome;
@@ -104,16 +145,19 @@ enum execute_result run_table_scan(const struct executor *executor, const struct
     if (must_wait(executor->node, slice, reply))
         return EXECUTED_WAIT;
     struct table_walk *walk = arena_alloc(executor->arena, sizeof *walk);
-    struct id_list list = {.start = arena_alloc(executor->arena, DICT_SCAN_REPLY_BYTES)};
-    if (!walk || !list.start)
+    struct scan scan = {.ids.start = arena_alloc(executor->arena, DICT_SCAN_REPLY_BYTES)};
+    if (!walk || !scan.ids.start)
         return reply_fail_memory(executor->node, request, reply);
-    list.limit = list.start + DICT_SCAN_REPLY_BYTES;
+    scan.ids.limit = scan.ids.start + DICT_SCAN_REPLY_BYTES;
     enum segment_outcome outcome = table_walk_open(walk, executor, slice, &err);
+    if (outcome == SEGMENT_DONE && request->full->table_scan->idle_ms)
+        outcome = select_idle_rows(walk, request->full->table_scan->idle_ms, &scan);
     if (outcome == SEGMENT_DONE)
-        outcome = scan_slice(walk, &list, &result.cursor);
+        outcome = scan_slice(walk, &scan, &result.cursor);
     if (outcome != SEGMENT_DONE)
         return dict_reply_not_executed(executor->node, request, reply, outcome, &err);
-    result.ids = (ProtobufCBinaryData){(size_t)(list.end - list.start), list.start};
+    result.ids = (ProtobufCBinaryData){(size_t)(scan.ids.end - scan.ids.start), scan.ids.start};
+    result.skipped = scan.skipped;
     return dict_reply_scan(executor->node, request, reply, MCOMP__V1__RESPONSE__RESULT_TABLE_SCAN, &result);
 }
 

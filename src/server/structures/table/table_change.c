@@ -13,6 +13,7 @@
 #include "core/structures/table_block.h"
 #include "core/tables/optimizer.h"
 #include "server/structures/multi_step.h"
+#include "server/structures/structure_clock.h"
 #include "server/structures/table/table_parts.h"
 #include "storage/segment/stripe_stamp.h"
 
@@ -56,6 +57,7 @@ struct table_step {
     uint32_t refusal;      /* If not 0, the transaction only records it. */
     bool is_stale;         /* Slots have moved since they were looked up. */
     struct table_part part[TABLE_PARTS_MAX];
+    uint64_t now_us[TABLE_PARTS_MAX]; /* With track_idle, the time by each part's clock. */
     struct row row[ENTRIES_MAX];
     struct table_entry entry[ENTRIES_MAX];
     uint16_t block_of_entry[ENTRIES_MAX];
@@ -154,6 +156,20 @@ static enum segment_outcome list_rows(struct table_step *step, uint64_t *store_b
     return SEGMENT_DONE;
 }
 
+/** Sets now_us for the parts that have rows. */
+static enum segment_outcome read_clocks(struct table_step *step)
+{
+    for (uint32_t i = 0; i <= step->row[step->row_count - 1].part; i++) {
+        struct structure_time time;
+        enum segment_outcome outcome = structure_clock_read_for_change(
+            step->executor, &step->part[i].structure, step->change.operation != TABLE_REMOVE, &time, step->err);
+        if (outcome != SEGMENT_DONE)
+            return outcome;
+        step->now_us[i] = time.now_us;
+    }
+    return SEGMENT_DONE;
+}
+
 /** Looks up the entries' blocks, and lists what must be locked. Returns the number of spans. */
 static uint32_t list_spans(struct table_step *step)
 {
@@ -205,6 +221,19 @@ static bool find_entries(struct table_step *step, const uint8_t *bytes)
             return false;
     }
     return true;
+}
+
+/** Makes the rows that were changed within idle_ms count as missing, so that the removal skips them. */
+static void hide_fresh_rows(struct table_step *step)
+{
+    for (uint32_t row = 0; row < step->row_count; row++) {
+        struct table_entry *entries = &step->entry[row * step->segments];
+        uint64_t idle_before = table_idle_before(step->now_us[step->row[row].part], step->message->idle_ms);
+        if (!entries->value || table_entry_time(entries->value, entries->key.bytes) < idle_before)
+            continue;
+        for (uint32_t i = 0; i < step->segments; i++)
+            entries[i].value = NULL;
+    }
 }
 
 static bool report_damage(struct table_step *step, const struct block *block)
@@ -270,11 +299,16 @@ static uint8_t *store_entry(struct table_step *step, const uint8_t *bytes, uint3
     const struct table_entry *entry = &step->entry[index];
     struct block *block = block_of(step, index);
     uint32_t value_bytes = segment_bytes_of(step, index);
-    uint32_t prefix_bytes = entry->value ? 0 : DICT_ENTRY_HEADER_BYTES + entry->key.bytes;
+    uint32_t timed_bytes = step->format.track_idle ? TABLE_TIME_BYTES + entry->key.bytes : 0;
+    uint32_t prefix_bytes = entry->value ? timed_bytes : DICT_ENTRY_HEADER_BYTES + entry->key.bytes;
     uint8_t *start = step->stored_end;
-    uint64_t offset = entry->value ? (uint64_t)(entry->value - bytes)
+    uint64_t offset = entry->value ? (uint64_t)(entry->value - bytes) - prefix_bytes
                                    : block->offset + table_block_add(&block->edit, entry->hash, entry->key, value_bytes,
                                                                      start, &step->link[index]);
+    if (timed_bytes) { /* The key is stored again, so that the time and the value are one range. */
+        le64_put(start + prefix_bytes - timed_bytes, step->now_us[row_of(step, index)->part]);
+        memcpy(start + prefix_bytes - entry->key.bytes, entry->key.data, entry->key.bytes);
+    }
     add_store(step, offset, prefix_bytes + value_bytes, start);
     step->stored_end += prefix_bytes + value_bytes;
     return start + prefix_bytes;
@@ -377,6 +411,8 @@ static enum step_result run_change(struct segment_step *transaction, const uint8
     if (!find_entries(step, bytes))
         return STEP_NOTHING;
     step->is_stale = false;
+    if (step->message->idle_ms)
+        hide_fresh_rows(step);
     if (!plan_rows(step, bytes) || step->fitting_rows == 0 ||
         (step->fitting_rows < step->planned_rows && step->rounds < SPLIT_ROUNDS) || !change_rows(step, bytes))
         return STEP_NOTHING;
@@ -462,10 +498,11 @@ static enum segment_outcome open_step(struct table_step *step)
         table_parts_open(step->executor, message->ids, step->part, &step->format, &count, step->err);
     if (outcome != SEGMENT_DONE)
         return outcome;
-    step->change = (struct row_change){.format = &step->format,
-                                       .operation = (enum table_operation)message->operation,
-                                       .learning_rate = message->learning_rate,
-                                       .step_number = message->step_number};
+    step->change =
+        (struct row_change){.format = &step->format,
+                            .operation = message->idle_ms ? TABLE_REMOVE : (enum table_operation)message->operation,
+                            .learning_rate = message->learning_rate,
+                            .step_number = message->step_number};
     step->row_bytes = table_row_bytes(&step->format);
     step->segments = table_count_segments(step->row_bytes);
     step->rounds = step->refusal = 0;
@@ -475,6 +512,8 @@ static enum segment_outcome open_step(struct table_step *step)
     if (step->change.operation == TABLE_ADD && step->format.weight_type != TABLE_FLOAT32)
         return table_fail(step->err, MCOMP_FAILED_PRECONDITION,
                           "16-bit weights would lose small additions: assign whole rows, or use float32");
+    if (message->idle_ms && !step->format.track_idle)
+        return table_fail(step->err, MCOMP_FAILED_PRECONDITION, TABLE_NOT_TRACKING_TEXT);
     if (message->values.len != count * row_change_floats(&step->change) * sizeof(float))
         return table_fail(step->err, MCOMP_INVALID_ARGUMENT, "each id needs %" PRIu32 " floats",
                           row_change_floats(&step->change));
@@ -499,6 +538,8 @@ enum segment_outcome table_change_execute(const struct executor *executor, const
     for (uint32_t attempts = 0; outcome == SEGMENT_DONE; attempts++) {
         if (attempts == STEP_INLINE_ATTEMPTS && !executor->may_sleep)
             return SEGMENT_BUSY;
+        if (step->format.track_idle && (outcome = read_clocks(step)) != SEGMENT_DONE)
+            return outcome;
         struct segment_step transaction = {.span_count = list_spans(step),
                                            .answer_bytes = txn->answer_bytes,
                                            .store_bytes = store_bytes,

@@ -62,6 +62,9 @@ MUST_CHECK enum segment_outcome table_read_row(const struct executor *executor, 
                                                const struct table_format *format, struct table_id id, uint32_t length,
                                                uint8_t *out, bool *found, struct err *err);
 
+#define TABLE_NOT_TRACKING_TEXT \
+    "the table does not record when its rows change: create one with track_idle, and copy the rows to it"
+
 /** Sets *err, and returns SEGMENT_UNDONE. */
 enum segment_outcome table_fail(struct err *err, enum mcomp_status status, const char *format, ...) PRINTF_LIKE(3, 4);
 
