@@ -6,22 +6,21 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/cgroup.h"
 #include "base/units.h"
 
 #define LINE_BYTES 1024u /* longer lines are cut, and then mean nothing to us */
 #define NO_LIMIT (UINT64_C(1) << 60) /* version 1 says "no limit" by a number near 2^63 */
 
-/** One of the two kinds of control groups that there are: where it stands in /proc/self/cgroup, and what its files are called. */
+/** One of the two kinds of control groups that there are: what its files are called. */
 struct kind {
-    const char *mark;   /* between the two colons of its line */
-    const char *mount;  /* below /sys/fs/cgroup */
     const char *limit, *usage;
     const char *inactive, *active; /* in memory.stat: pages of files */
 };
 
-static const struct kind kinds[] = {
-    {"", "", "memory.max", "memory.current", "inactive_file", "active_file"},
-    {"memory", "/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file"},
+static const struct kind kinds[] = { /* by version */
+    [2] = {"memory.max", "memory.current", "inactive_file", "active_file"},
+    [1] = {"memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file"},
 };
 
 /** The number in a file that holds nothing else. */
@@ -61,8 +60,9 @@ static bool read_sum(const char *folder, const char *name, const char *first, co
 }
 
 /** What the limit of this group leaves; UINT64_MAX: it has none. */
-static uint64_t left_in(const struct kind *kind, const char *folder)
+static uint64_t left_in(const char *folder, unsigned version)
 {
+    const struct kind *kind = &kinds[version];
     uint64_t limit, usage, files;
     if (!read_number(folder, kind->limit, &limit) || limit >= NO_LIMIT || !read_number(folder, kind->usage, &usage))
         return UINT64_MAX;
@@ -72,64 +72,9 @@ static uint64_t left_in(const struct kind *kind, const char *folder)
     return limit > taken ? limit - taken : 0;
 }
 
-/** The group and all those that it is in. In a container their path may lead nowhere; then the first that is there is the container's own. */
-static uint64_t left_along(const struct kind *kind, const char *cgroup, char *path)
-{
-    char folder[PATH_MAX];
-    uint64_t least = UINT64_MAX;
-    for (;;) {
-        if (snprintf(folder, sizeof folder, "%s%s%s", cgroup, kind->mount, path) < (int)sizeof folder) {
-            uint64_t left = left_in(kind, folder);
-            least = left < least ? left : least;
-        }
-        char *slash = strrchr(path, '/');
-        if (!slash)
-            return least;
-        *slash = 0;
-    }
-}
-
-/** "4:memory:/a/b\n" → "memory" and "/a/b". */
-static bool split(char *line, char **mark, char **path)
-{
-    line[strcspn(line, "\n")] = 0;
-    *mark = strchr(line, ':');
-    *path = *mark ? strchr(*mark + 1, ':') : NULL;
-    if (!*path)
-        return false;
-    **path = 0;
-    (*mark)++;
-    (*path)++;
-    return true;
-}
-
-static uint64_t left_by_limits(const char *proc, const char *cgroup)
-{
-    char path[PATH_MAX], line[LINE_BYTES];
-    char *mark, *at;
-    uint64_t least = UINT64_MAX;
-    if (snprintf(path, sizeof path, "%s/self/cgroup", proc) >= (int)sizeof path)
-        return least;
-    FILE *file = fopen(path, "re");
-    if (!file)
-        return least;
-    while (fgets(line, sizeof line, file)) {
-        if (!split(line, &mark, &at))
-            continue;
-        for (unsigned i = 0; i < sizeof kinds / sizeof *kinds; i++) {
-            if (strcmp(mark, kinds[i].mark) != 0)
-                continue;
-            uint64_t left = left_along(&kinds[i], cgroup, at);
-            least = left < least ? left : least;
-        }
-    }
-    fclose(file);
-    return least;
-}
-
 struct memory_free memory_free_in(const char *proc, const char *cgroup)
 {
-    uint64_t kib, machine = UINT64_MAX, limits = left_by_limits(proc, cgroup);
+    uint64_t kib, machine = UINT64_MAX, limits = cgroup_find_lowest(proc, cgroup, "memory", left_in);
     if (read_sum(proc, "meminfo", "MemAvailable:", "SwapFree:", &kib))
         machine = kib * 1024;
     return (struct memory_free){.bytes = limits < machine ? limits : machine, .by_limit = limits < machine};

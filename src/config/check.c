@@ -107,9 +107,9 @@ static bool number_in_range(struct check *check, const struct setting *setting, 
     if (value == 0 && key->zero_means)
         return true;
     char least[UNITS_TEXT_BYTES], most[UNITS_TEXT_BYTES], what[192];
-    snprintf(what, sizeof what, "is out of range: write a value from %s to %s%s%s%s, such as %s", format_bound(key, key->least, least),
+    snprintf(what, sizeof what, "is out of range: write a value from %s to %s%s%s%s%s, such as %s", format_bound(key, key->least, least),
              format_bound(key, key->most, most), key->zero_means ? ", or 0 (" : "", key->zero_means ? key->zero_means : "",
-             key->zero_means ? ")" : "", key->example);
+             key->zero_means ? ")" : "", key->may_be_auto ? " or \"auto\"" : "", key->example);
     return wrong_value(check, setting, what);
 }
 
@@ -128,10 +128,13 @@ static bool parse_number(struct check *check, const struct setting *setting, uin
             break;
         return number_in_range(check, setting, *value);
     default:
+        *value = 0;
+        if (key->may_be_auto && strcmp(setting->value, "auto") == 0)
+            return true;
         if (units_parse_integer(setting->value, value, NULL) == MCOMP_OK && setting->value[0] != '-')
             return number_in_range(check, setting, *value);
-        snprintf(what, sizeof what, "is not a positive whole number: write %llu ... %llu, such as %s", (unsigned long long)key->least,
-                 (unsigned long long)key->most, key->example);
+        snprintf(what, sizeof what, "is not a positive whole number: write %llu ... %llu%s, such as %s", (unsigned long long)key->least,
+                 (unsigned long long)key->most, key->may_be_auto ? " or \"auto\"" : "", key->example);
         return wrong_value(check, setting, what);
     }
     char label[LABEL_BYTES];

@@ -183,3 +183,15 @@ enum mcomp_status endpoint_parse_listen(struct config_endpoint *endpoint, const 
     *endpoint = (struct config_endpoint){0};
     return conclude(endpoint, text, parse(endpoint, text, true), err);
 }
+
+bool endpoint_is_loopback(const struct config_endpoint *endpoint)
+{
+    const char *host = endpoint->host;
+    bool is_ipv4 = host[strspn(host, "0123456789.")] == 0;
+    return strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 || (is_ipv4 && strncmp(host, "127.", 4) == 0);
+}
+
+bool endpoint_is_same_machine(const struct config_endpoint *a, const struct config_endpoint *b)
+{
+    return strcmp(a->host, b->host) == 0 || (endpoint_is_loopback(a) && endpoint_is_loopback(b));
+}

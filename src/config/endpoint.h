@@ -18,4 +18,10 @@ MUST_CHECK enum mcomp_status endpoint_parse_served(struct config_endpoint *endpo
 /** The same for an address to listen at, which may also be all of this machine: 0.0.0.0:7100 or [::]:7100. */
 MUST_CHECK enum mcomp_status endpoint_parse_listen(struct config_endpoint *endpoint, const char *text, struct err *err);
 
+/** Returns true if the endpoint's host is localhost or a loopback address. */
+bool endpoint_is_loopback(const struct config_endpoint *endpoint);
+
+/** Returns true if both endpoints have the same host, or both are on loopback. */
+bool endpoint_is_same_machine(const struct config_endpoint *a, const struct config_endpoint *b);
+
 #endif

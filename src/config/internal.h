@@ -75,6 +75,7 @@ struct schema_key {
     bool of_outside;          /* the same without outside addresses */
     bool is_unhashed;         /* left out of the hashes, so that machines may differ in it */
     bool is_always_hashed;    /* counts in the hashes even if the file omits it. Never set it for a new key, or every file's hash changes */
+    bool may_be_auto;         /* COUNT: the word "auto" is allowed too, and is stored as 0 */
     bool may_be_literal;      /* PATH: servers accept a leading ~ or $ as part of the file's name */
     size_t offset;            /* of the field in struct config; in struct node_settings for SECTION_NODE, in struct config_user for SECTION_USER */
     uint64_t least, most;     /* COUNT, BYTES, TIME: bounds of the value, both included */

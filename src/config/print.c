@@ -40,7 +40,9 @@ static void print_value(const struct config *config, const struct schema_key *ke
     switch (key->kind) {
     case KIND_COUNT:
         memcpy(&count, field, sizeof count);
-        if (count == 0 && key->zero_means)
+        if (count == 0 && key->may_be_auto)
+            fputs("auto", out);
+        else if (count == 0 && key->zero_means)
             fprintf(out, "0 (%s)", key->zero_means);
         else if (key->note)
             fprintf(out, "%u (%s)", count, key->note);
@@ -105,7 +107,7 @@ bool config_value(const struct config *config, size_t index, struct config_value
     } else {
         memcpy(&count, field, sizeof count);
         value->number = count;
-        value->text = key->kind == KIND_CHOICE ? key->choices[count] : NULL;
+        value->text = key->kind == KIND_CHOICE ? key->choices[count] : count == 0 && key->may_be_auto ? "auto" : NULL;
     }
     return true;
 }

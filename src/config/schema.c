@@ -82,7 +82,7 @@ const struct schema_key schema_keys[SCHEMA_KEYS] = {
      .offset = OUTSIDE_FIELD(second_snapshot_address), .example = "\"203.0.113.2:8210\""},
 
     {.section = SECTION_SERVER, .name = "io_threads", .kind = KIND_COUNT, .is_always_hashed = true, .offset = FIELD(server.io_threads),
-     .least = 1, .most = 64, .initial = 1, .example = "1"},
+     .least = 1, .most = 64, .may_be_auto = true, .initial = 1, .example = "1"},
     {.section = SECTION_SERVER, .name = "workers", .kind = KIND_COUNT, .is_always_hashed = true, .offset = FIELD(server.workers),
      .least = 1, .most = 64, .initial = 2, .example = "2"},
     {.section = SECTION_SERVER, .name = "max_connections", .kind = KIND_COUNT, .is_always_hashed = true, .offset = FIELD(server.max_connections),

@@ -28,6 +28,7 @@
 #include "server/recovery/state_file.h"
 #include "server/replication/difference.h"
 #include "server/replication/failover.h"
+#include "server/server.h"
 #include "server/standalone.h"
 #include "storage/segment/segment.h"
 #include "storage/snapshot/file.h"
@@ -89,6 +90,7 @@ static int serve_node(const struct config *config, uint32_t node, const struct d
     const struct standalone_options single = {.config = config, .node = node, .listen_at = listen_at, .restore_path = own->restore_path,
                                           .metrics_port = metrics_port};
     struct err err;
+    server_choose_io_threads(config, own->second ? &self->second_address : &self->address);
     rights_init(config);
     machine_status_start(config, node, own->second, given->listen.host[0]);
     /* metrics have a door, too */

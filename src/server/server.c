@@ -9,11 +9,13 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/cpus.h"
 #include "base/log.h"
 #include "base/test_defects.h"
 #include "base/text.h"
 #include "base/unix_socket.h"
 #include "base/varint.h"
+#include "config/io_threads.h"
 #include "core/structures/dict.h"
 #include "net/daemon/deadline.h"
 #include "net/tls/context.h"
@@ -59,10 +61,27 @@
 #define WAITING_SHARE 2u /* of max_buffers, one part in so many is for requests that wait */
 #define PRESERVE_KEEP_S 120u /* for the next snapshot, if it comes that soon. Two of the usual intervals: one of them may fail */
 
+static uint32_t auto_io_threads = 1; /* the same in all roles of the process, so that its memory keeps its layout */
+
+void server_choose_io_threads(const struct config *config, const struct config_endpoint *own)
+{
+    if (config->server.io_threads != IO_THREADS_AUTO)
+        return;
+    uint32_t cpus = cpus_count_usable(), servers = io_threads_count_servers(config, own);
+    auto_io_threads = io_threads_divide(cpus, servers);
+    log_line(LOG_INFO, "main", "threads", "", "io_threads is %" PRIu32 " (usable CPUs: %" PRIu32 ", servers on this machine: %" PRIu32 ")", auto_io_threads,
+             cpus, servers);
+}
+
+static uint32_t io_thread_count(const struct config *config)
+{
+    return config->server.io_threads == IO_THREADS_AUTO ? auto_io_threads : config->server.io_threads;
+}
+
 /** Threads that write to the segment: I/O threads first, then workers. */
 static uint32_t writer_count(const struct config *config)
 {
-    return config->server.io_threads + config->server.workers;
+    return io_thread_count(config) + config->server.workers;
 }
 
 static uint64_t max_message(const struct config *config)
@@ -420,6 +439,7 @@ static uint64_t count_requests(const void *arg)
 enum mcomp_status server_start(struct server *server, struct err *err)
 {
     server->started_ns = clock_mono_ns();
+    server->config.server.io_threads = io_thread_count(&server->config);
     server->buffers.max = server->config.server.max_buffers;
     server->tenants = (struct tenants){.io_threads = server->config.server.io_threads, .max_connections = server->config.server.max_connections,
                                        .request_eviction = displace_cb, .arg = server, .lock = PTHREAD_MUTEX_INITIALIZER};
@@ -608,6 +628,20 @@ static bool has_room(struct server *server, const struct tenant *tenant, bool mo
     return atomic_load(&server->tenants.connections) < server->config.server.max_connections + more + atomic_load(&server->tenants.evicting);
 }
 
+/** Returns the I/O thread with the fewest connections of this kind. Unix sockets are counted apart from TCP, because a local client makes a short TCP
+ *  connection first, which may still be open. */
+static uint32_t choose_io_thread(struct server *server, bool is_unix)
+{
+    uint32_t count = server->config.server.io_threads, best = server->next_io[is_unix];
+    for (uint32_t i = 1; i < count; i++) {
+        uint32_t other = (server->next_io[is_unix] + i) % count;
+        if (atomic_load(&server->io[other]->open_conns[is_unix]) < atomic_load(&server->io[best]->open_conns[is_unix]))
+            best = other;
+    }
+    server->next_io[is_unix] = (best + 1) % count;
+    return best;
+}
+
 const struct listener_refusal *server_serve(void *arg, struct channel *channel)
 {
     struct server *server = arg;
@@ -622,7 +656,9 @@ const struct listener_refusal *server_serve(void *arg, struct channel *channel)
         tenants_record_refusal(&server->tenants);
         return &full;
     }
-    uint32_t io = server->next_io++ % server->config.server.io_threads;
+    uint32_t io = choose_io_thread(server, moving);
+    atomic_fetch_add(&server->io[io]->open_conns[moving], 1);
+    conn->is_unix = moving;
     conn->channel = *channel;
     conn->caller.tenant = tenant;
     atomic_fetch_add(&server->tenants.connections, 1);

@@ -40,7 +40,7 @@ struct server {
     uint64_t started_ns;     /* monotonic */
     const char *restore_path; /* borrowed; snapshot that the segment is filled from before it is served; NULL: none */
     const struct config_endpoint *listen_at; /* borrowed */
-    uint32_t next_io;        /* main thread's: which I/O thread gets the next connection */
+    uint32_t next_io[2];     /* main thread's: which I/O thread gets the next TCP or Unix connection, among those with equally few */
 
     _Atomic bool is_deposed;           /* another process serves the node: its clients are cut off without another word */
     bool had_bytes;                    /* the node has served bytes before, though perhaps not those of this memory */
@@ -54,6 +54,9 @@ struct server {
     _Atomic uint64_t accepted, refused;
     struct buffers buffers;
 };
+
+/** Decides what io_threads = "auto" means for this process, whose address is `own`. Call it once, before any thread starts. */
+void server_choose_io_threads(const struct config *config, const struct config_endpoint *own);
 
 /** How a process opens its node's memory, whatever it does with it: in the same way, so that changing between serving and following takes no time. */
 struct segment_options server_segment_options(const struct config *config, uint32_t node, enum council_side side);
@@ -69,7 +72,7 @@ void server_stop(struct server *server);
  *  said to anybody, and the server is to be stopped, which takes no time. On the main loop. */
 MUST_CHECK bool server_set_row(struct server *server, const struct council_row *row);
 
-/** The main loop's calls of struct listener_calls: a connection goes to the next I/O thread, unless a limit is reached. */
+/** The main loop's calls of struct listener_calls: a connection goes to the I/O thread with the fewest, unless a limit is reached. */
 const struct listener_refusal *server_serve(void *server, struct channel *channel);
 void server_refuse(void *server, struct channel *channel, enum mcomp_status code, const char *why);
 

@@ -283,9 +283,13 @@ class Data(DevCase):
         self.start("--nodes", 1, "--size", "4MiB", "--data", self.data).stop()
         self.assertLess(count_mib(), 50)
         config = self.data / "mcomp.cfg"
-        config.write_text(config.read_text().replace("journal_reserve = false\n", ""))
+        self.assertIn('io_threads = "auto"', config.read_text())
+        config.write_text(
+            config.read_text().replace("journal_reserve = false\n", "").replace('io_threads = "auto"', "")
+        )
         self.start("--data", self.data).stop()
         self.assertGreater(count_mib(), 512)
+        self.assertNotIn("io_threads", config.read_text())
 
     def test_a_full_disk_refuses_changes_and_loses_none(self):
         if os.geteuid() != 0:

@@ -57,6 +57,12 @@ class Files(InitCase):
             with open(f"{self.directory}/mcomp.cfg", encoding="utf-8") as file:
                 self.assertIn(expected, file.read())
 
+    def test_servers_choose_their_io_threads(self) -> None:
+        self.assertEqual(self.generate("a")["server"]["io_threads"], "auto")
+        self.assertRegex(self.mcomp("config", "check").stdout, r"server\.io_threads +auto\n")
+        self.init("--production", "lab", *"abc")
+        self.assertIn('io_threads = "auto"', pathlib.Path(self.directory, "lab/mcomp.cfg").read_text("utf-8"))
+
     def test_read_lease_is_offered_with_two_copies(self) -> None:
         arguments = ("-o", "-", "--durability", "two-copies", "a", "b", "c")
         self.assertIn("\n# read_lease   = true\n", self.init(*arguments).stdout)

@@ -33,7 +33,7 @@ static void check_common(const struct config *config)
             MC_ASSERT(strcmp(config->node[i].address.text, config->node[j].address.text) != 0);
     }
     MC_ASSERT(config->server.max_message >= MESSAGE_BYTES_MIN && config->server.max_message <= config->segment_size);
-    MC_ASSERT(config->server.io_threads >= 1 && config->server.workers >= 1 && config->server.max_connections >= 1);
+    MC_ASSERT(config->server.io_threads <= 64 && config->server.workers >= 1 && config->server.max_connections >= 1);
     MC_ASSERT(config->server.stall_timeout_ns > 0 && config->snapshot.directory[0] && config->snapshot.keep >= 1 &&
               config->state[0] == '/');
 }

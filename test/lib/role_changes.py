@@ -29,6 +29,12 @@ def list_threads(pid: int, name: str) -> list[pathlib.Path]:
     return threads
 
 
+def read_cpu_seconds(directory: pathlib.Path) -> float:
+    """Returns the CPU time of the process or thread that has this directory in /proc."""
+    fields = (directory / "stat").read_bytes().rpartition(b")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 def poll_until_runnable(threads: list[pathlib.Path]) -> None:
     """Returns when one of the threads is runnable, or after POLL_S. It spins, since a change takes under 1 ms."""
     end = time.monotonic() + POLL_S

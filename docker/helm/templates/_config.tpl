@@ -18,7 +18,8 @@
 {{- if $hasData }}{{ $config }}{{ end -}}
 {{- end }}
 
-{{/* The settings other than nodes and users, as JSON: those of `mcomp init --production`, overridden by the value `config`. */}}
+{{/* The settings other than nodes and users, as JSON: those of `mcomp init --production`, overridden by the value `config`. The chart writes
+the file again at each upgrade, so it leaves out io_threads = "auto", which would change existing grids and which 0.9 refuses. */}}
 {{- define "mcomp.settings" -}}
 {{- $size := include "mcomp.mib" .Values.size | int -}}
 {{- $snapshot := dict "interval" "10min" "full_interval" "1h" "keep" 2 "compression" "zstd" "directory" "/var/lib/mcomp/snapshots" -}}
@@ -115,9 +116,10 @@ user "{{ $name }}"{{ include "mcomp.section" (omit $user "namespaces") }}
 {{- $message := min $size (include "mcomp.mib" $server.max_message) -}}
 {{- $preserved := div (add1 $size) 2 -}}
 {{- with $settings.snapshot.preserve_limit }}{{ $preserved = min $size (include "mcomp.mib" .) }}{{ end -}}
-{{- $metadata := add (div (add $size 127) 128) 35 (mul (add $server.io_threads $server.workers) $message) -}}
+{{- $ioThreads := ternary 8 $server.io_threads (eq (toString $server.io_threads) "auto") -}}
+{{- $metadata := add (div (add $size 127) 128) 35 (mul (add $ioThreads $server.workers) $message) -}}
 {{- $shm := mul 2 (add $size $metadata $preserved 64) -}}
-{{- $private := add 256 (max 256 (include "mcomp.mib" $server.max_buffers)) (div (add (mul $size 5) 255) 256) -}}
+{{- $private := add 256 (mul 6 (sub $ioThreads 1)) (max 256 (include "mcomp.mib" $server.max_buffers)) (div (add (mul $size 5) 255) 256) -}}
 {{- $journal := add (mul 5 $size) (max 512 (mul 32 $message)) -}}
 {{- with $settings.journal_size }}{{ $journal = include "mcomp.mib" . }}{{ end -}}
 {{- $files := add $settings.snapshot.keep $settings.snapshot.keep_hourly $settings.snapshot.keep_daily 3 -}}

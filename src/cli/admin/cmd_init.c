@@ -20,6 +20,7 @@
 #include "cli/output/output.h"
 #include "cli/output/shell_word.h"
 #include "config/addresses.h"
+#include "config/endpoint.h"
 #include "config/file_status.h"
 
 #define CONFIG_MODE 0644
@@ -239,7 +240,7 @@ static void print_summary(const struct init_plan *plan, const struct config *con
 
 static void print_next_steps(const struct config *config, const char *url)
 {
-    if (init_is_loopback(&config->node[0].address)) {
+    if (endpoint_is_loopback(&config->node[0].address)) {
         print_word("1. Start the grid:\n\n     mcomp --config ", config->path);
         puts(" run &");
     } else {
@@ -403,7 +404,7 @@ static enum cli_exit create_config(const struct cli *cli, const struct init_sett
     if (check_settings(settings, &err) != MCOMP_OK ||
         init_plan_assign_nodes(plan, settings->hosts.items, settings->hosts.count, &err) != MCOMP_OK)
         return cli_quit(cli, CLI_USAGE, "%s", err.text);
-    if (!plan->is_production && !plan->trusted_network && !init_is_loopback(&plan->node[0].address))
+    if (!plan->is_production && !plan->trusted_network && !endpoint_is_loopback(&plan->node[0].address))
         return cli_quit(
             cli, CLI_USAGE,
             "without TLS, every machine that reaches %s could read and change all data: add --production DIR "

@@ -17,22 +17,10 @@
 #define PRESERVE_BYTES_MIN (UINT64_C(256) << 20) /* enough for a capture that stalls briefly */
 #define TWO_COPIES_MACHINES_MIN 3u
 
-bool init_is_loopback(const struct config_endpoint *endpoint)
-{
-    const char *host = endpoint->host;
-    bool is_ipv4 = host[strspn(host, "0123456789.")] == 0;
-    return strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0 || (is_ipv4 && strncmp(host, "127.", 4) == 0);
-}
-
-bool init_is_same_machine(const struct config_endpoint *a, const struct config_endpoint *b)
-{
-    return strcmp(a->host, b->host) == 0 || (init_is_loopback(a) && init_is_loopback(b));
-}
-
 bool init_is_first_on_machine(const struct init_plan *plan, uint32_t node)
 {
     for (uint32_t i = 0; i < node; i++) {
-        if (init_is_same_machine(&plan->node[i].address, &plan->node[node].address))
+        if (endpoint_is_same_machine(&plan->node[i].address, &plan->node[node].address))
             return false;
     }
     return true;
@@ -82,7 +70,7 @@ static bool is_same_socket(const struct config_endpoint *a, const struct config_
 {
     bool has_localhost = strcmp(a->host, "localhost") == 0 || strcmp(b->host, "localhost") == 0;
     return a->port != 0 && a->port == b->port &&
-           (has_localhost ? init_is_same_machine(a, b) : strcmp(a->host, b->host) == 0);
+           (has_localhost ? endpoint_is_same_machine(a, b) : strcmp(a->host, b->host) == 0);
 }
 
 static enum mcomp_status check_hosts(const struct init_plan *plan, struct err *err)
@@ -90,10 +78,10 @@ static enum mcomp_status check_hosts(const struct init_plan *plan, struct err *e
     const struct config_endpoint *first = &plan->node[0].address;
     for (uint32_t i = 1; i < plan->nodes; i++) {
         const struct config_endpoint *address = &plan->node[i].address;
-        if (init_is_loopback(address) != init_is_loopback(first))
+        if (endpoint_is_loopback(address) != endpoint_is_loopback(first))
             return err_set(err, MCOMP_INVALID_ARGUMENT,
                            "other machines cannot reach %s: give this machine's name or network address instead",
-                           init_is_loopback(first) ? first->host : address->host);
+                           endpoint_is_loopback(first) ? first->host : address->host);
         for (uint32_t j = 0; j < i; j++) {
             if (is_same_socket(address, &plan->node[j].address))
                 return err_set(err, MCOMP_INVALID_ARGUMENT,
@@ -118,7 +106,7 @@ static bool is_port_assigned(const struct init_plan *plan, const struct config_e
         const struct config_endpoint *endpoints[] = {&node->address, &node->snapshot_address, &node->second_address,
                                                      &node->second_snapshot_address};
         for (size_t j = 0; j < sizeof endpoints / sizeof(const struct config_endpoint *); j++) {
-            if (endpoints[j]->port == port && init_is_same_machine(endpoints[j], machine))
+            if (endpoints[j]->port == port && endpoint_is_same_machine(endpoints[j], machine))
                 return true;
         }
     }
@@ -274,10 +262,17 @@ static uint32_t choose_metrics_port(const struct init_plan *plan)
     return first;
 }
 
-static void print_metrics_settings(const struct init_plan *plan, FILE *out)
+static void print_server_section(const struct init_plan *plan, FILE *out)
 {
+    fputs("\n# Each server chooses its number of I/O threads from its machine's CPUs.\n", out);
+    if (!plan->is_production) {
+        fputs("server { io_threads = \"auto\" }\n", out);
+        return;
+    }
     uint32_t port = choose_metrics_port(plan);
-    fprintf(out, "\n# Prometheus reads /metrics with the certificate in users/prometheus.\nserver { metrics_port = %u",
+    fprintf(out,
+            "# Prometheus reads /metrics with the certificate in users/prometheus.\n"
+            "server { io_threads = \"auto\"  metrics_port = %u",
             port);
     if (init_plan_has_two_copies(plan))
         fprintf(out, "  second_metrics_port = %u", port + SECOND_PORT_OFFSET);
@@ -337,6 +332,5 @@ void init_plan_print(const struct init_plan *plan, FILE *out)
                 "# To keep several applications apart, give each its own user, names and quota.\n"
                 "user \"app\" { names = \"*\"  quota = \"all\"  max_names = %u }\n",
                 has_large_directory ? REGION_SLOTS_MAX : 1000);
-    if (plan->is_production)
-        print_metrics_settings(plan, out);
+    print_server_section(plan, out);
 }

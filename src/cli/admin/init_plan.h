@@ -42,12 +42,6 @@ void init_plan_print(const struct init_plan *plan, FILE *out);
 /** Returns a sentence that states what a failure costs with the plan's durability. */
 const char *init_plan_describe_durability(const struct init_plan *plan);
 
-/** Returns true if the endpoint's host is localhost or a loopback address. */
-bool init_is_loopback(const struct config_endpoint *endpoint);
-
-/** Returns true if both endpoints have the same host, or both are on loopback. */
-bool init_is_same_machine(const struct config_endpoint *a, const struct config_endpoint *b);
-
 /** Returns true if no lower-numbered node has its server on the same machine as `node`. */
 bool init_is_first_on_machine(const struct init_plan *plan, uint32_t node);
 

@@ -5,10 +5,12 @@
 #include <string.h>
 
 #include "cli/run/process.h"
+#include "config/io_threads.h"
 #include "config/keepers.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define PROCESSES_MIB 512u /* buffers of a server and its snapshot process */
+#define IO_THREAD_MIB 6u   /* buffers and scratch space of each further I/O thread */
 #define EXTRA_SNAPSHOTS 3u /* besides the retained ones: a base, and twice the size of the next file */
 
 static uint64_t to_mib(uint64_t bytes)
@@ -41,11 +43,15 @@ struct machine_needs needs_estimate(const struct config *config, const char *hos
     struct machine_needs needs = {0};
     for (uint32_t i = 0; i < DAEMONS_MAX; i++)
         needs.servers += find_port(config, i, host) && !process_get_daemon(i).is_snapd;
-    uint64_t size = config->segment_size, threads = config->server.io_threads + config->server.workers;
+    /* The machine's CPUs are unknown here. */
+    uint64_t io_threads =
+        config->server.io_threads == IO_THREADS_AUTO ? IO_THREADS_AUTO_MAX : config->server.io_threads;
+    uint64_t size = config->segment_size, threads = io_threads + config->server.workers;
     uint64_t metadata = size / 128 + 35 * MIB + threads * config->server.max_message, long_transactions = 64 * MIB;
     uint64_t line_locks = size / 64, page_tables = size / 256;
     needs.shm_mib = needs.servers * to_mib(size + metadata + config->snapshot.preserve_limit + long_transactions);
-    needs.memory_mib = needs.shm_mib + needs.servers * (PROCESSES_MIB + to_mib(line_locks + page_tables));
+    needs.memory_mib = needs.shm_mib + needs.servers * (PROCESSES_MIB + (io_threads - 1) * IO_THREAD_MIB +
+                                                        to_mib(line_locks + page_tables));
     if (config->journal.mode != CONFIG_JOURNAL_OFF)
         needs.journal_mib = needs.servers * to_mib(config->journal.bytes);
     needs.capture_mib = needs.servers * to_mib(size);

@@ -89,6 +89,7 @@ static enum mcomp_status read_config(const struct data_dir *data, struct plan *s
     stored->copies = config.copies;
     stored->segment_size = config.segment_size;
     stored->reserves_journal = config.journal.reserve;
+    stored->has_one_io_thread = config.server.io_threads == 1;
     config_free(&config);
     return code;
 }
@@ -122,6 +123,7 @@ static enum mcomp_status adopt_grid(struct data_dir *data, struct plan *plan, st
     plan->nodes = stored.nodes;
     plan->segment_size = stored.segment_size;
     plan->reserves_journal = stored.reserves_journal;
+    plan->has_one_io_thread = stored.has_one_io_thread;
     return MCOMP_OK;
 }
 

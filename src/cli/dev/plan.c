@@ -7,16 +7,18 @@
 #include <string.h>
 #include <sys/statvfs.h>
 
+#include "base/cpus.h"
 #include "base/durable_file.h"
 #include "base/minmax.h"
 #include "base/random.h"
 #include "base/units.h"
+#include "config/io_threads.h"
 #include "core/regions/format.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define SMALLEST_SIZE MIB
 #define ESTIMATED_SIZE_MAX (UINT64_C(1) << 56) /* keeps the sum for all nodes from overflowing */
-#define SERVER_THREADS 3u                      /* the defaults of io_threads and workers */
+#define WORKERS 2u                             /* the default of server.workers */
 
 uint32_t plan_count_processes(const struct plan *plan)
 {
@@ -59,7 +61,9 @@ static uint64_t estimate_shared_memory(const struct plan *plan, bool at_peak)
     uint64_t size = MIN(plan->segment_size, ESTIMATED_SIZE_MAX);
     /* metadata, and pages preserved for a snapshot */
     uint64_t overhead = at_peak ? size / 8 + size / 2 + 2 * MIB : size / 5 + 3 * MIB / 2;
-    return (size + overhead + SERVER_THREADS * choose_max_message(size)) * plan->nodes * plan->copies;
+    uint32_t servers = plan->nodes * plan->copies;
+    uint32_t io_threads = plan->has_one_io_thread ? 1 : io_threads_divide(cpus_count_usable(), servers);
+    return (size + overhead + (io_threads + WORKERS) * choose_max_message(size)) * servers;
 }
 
 struct shm_space {
@@ -132,9 +136,9 @@ static void print_config(const struct plan *plan, FILE *out)
         fputs("}\n", out);
     }
     fprintf(out,
-            "server { max_message = %" PRIu64
+            "server { %smax_message = %" PRIu64
             " }\nsnapshot { directory = \"snapshots\"  copies = 1  full_interval = \"1h\" }\n",
-            choose_max_message(plan->segment_size));
+            plan->has_one_io_thread ? "" : "io_threads = \"auto\"  ", choose_max_message(plan->segment_size));
 }
 
 enum mcomp_status plan_write_config(const struct plan *plan, const char *directory, struct err *err)

@@ -32,6 +32,7 @@ struct plan {
     uint64_t segment_size; /* bytes */
     bool journal, web;
     bool is_public;                    /* other machines can reach the ports */
+    bool has_one_io_thread;            /* a new grid gets "auto"; a stored grid keeps the value in its file */
     bool reserves_journal;             /* off for a new grid; a stored grid keeps the value in its file */
     char host[CONFIG_HOST_BYTES + 2];  /* host that clients connect to; an IPv6 address has brackets */
     uint16_t port[PLAN_PROCESSES_MAX]; /* indexed like plan_get_process() */

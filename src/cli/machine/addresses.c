@@ -8,6 +8,7 @@
 #include "cli/admin/init_plan.h"
 #include "config/addresses.h"
 #include "config/edit.h"
+#include "config/endpoint.h"
 
 #define WRAP_PORT 7100u /* where the search continues after the last port */
 #define KEY_BYTES 40u
@@ -27,9 +28,9 @@ static bool uses_port(const struct config *config, const struct config_node node
     for (enum config_process process = 0; process < CONFIG_PROCESSES; process++) {
         const struct config_endpoint *inside = config_endpoint_of(&node[INSIDE], process),
                                      *outside = config_endpoint_of(&node[OUTSIDE], process);
-        if (outside->port == port && init_is_same_machine(outside, address))
+        if (outside->port == port && endpoint_is_same_machine(outside, address))
             return true;
-        if (inside->port && init_is_same_machine(inside, machine) &&
+        if (inside->port && endpoint_is_same_machine(inside, machine) &&
             (inside->port == port || inside->port == port + offset ||
              config_outside_port(config, inside->port, outside) == port))
             return true;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cli/admin/init_plan.h"
+#include "config/endpoint.h"
 
 #define MACHINES_MIN 3u
 #define NO_SERVER UINT32_MAX
@@ -81,11 +82,11 @@ static enum mcomp_status enter_machine(struct machine_plan *plan, const char *te
     enum mcomp_status code = init_parse_host(&address, text, err);
     if (code != MCOMP_OK)
         return code;
-    if (init_is_loopback(&address) != init_is_loopback(first))
+    if (endpoint_is_loopback(&address) != endpoint_is_loopback(first))
         return err_set(
             err, MCOMP_INVALID_ARGUMENT,
             "other machines cannot reach %s: use either network addresses or loopback addresses for all machines",
-            init_is_loopback(first) ? first->host : address.host);
+            endpoint_is_loopback(first) ? first->host : address.host);
     *machine = machines_find(&plan->after, address.host);
     if (*machine == NO_MACHINE) {
         if (plan->after.count == MACHINES_MAX)

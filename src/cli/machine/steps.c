@@ -11,6 +11,7 @@
 #include "cli/output/output.h"
 #include "cli/output/shell_word.h"
 #include "cli/run/health.h"
+#include "config/endpoint.h"
 
 #define PROBE_TIMEOUT_MS 60000u
 
@@ -45,7 +46,7 @@ static enum deployment detect_deployment(const struct steps_input *input)
 {
     const struct machine_plan *plan = input->plan;
     char path[2 * CONFIG_PATH_BYTES];
-    if (!init_is_loopback(&plan->config->node[0].address))
+    if (!endpoint_is_loopback(&plan->config->node[0].address))
         return SERVICES;
     for (uint32_t i = 0; i < plan->before.count; i++) {
         snprintf(path, sizeof path, "%s/machines/%s/mcomp.cfg", input->directory, plan->before.host[i]);

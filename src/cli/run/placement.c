@@ -5,7 +5,7 @@
 #include <strings.h>
 
 #include "base/text.h"
-#include "cli/admin/init_plan.h"
+#include "config/endpoint.h"
 #include "config/own_address.h"
 
 static bool matches_host(const struct config_endpoint *address, const char *host)
@@ -33,7 +33,7 @@ void placement_check_isolation(struct placement *placement, const struct config 
     const struct config_endpoint *own = NULL, *other = NULL;
     for (uint32_t i = 0; i < DAEMONS_MAX; i++) {
         const struct config_endpoint *address = process_get_address(config, process_get_daemon(i));
-        if (address && !init_is_loopback(address))
+        if (address && !endpoint_is_loopback(address))
             *(placement->is_local[i] ? &own : &other) = address;
     }
     placement->is_isolated = own && other && config_resolves_to_loopback(own) && !config_resolves_to_loopback(other);

@@ -18,8 +18,8 @@
 #include "base/memory.h"
 #include "base/minmax.h"
 #include "base/time_units.h"
-#include "cli/admin/init_plan.h"
 #include "cli/run/placement.h"
+#include "config/endpoint.h"
 #include "config/exposure.h"
 #include "config/file_status.h"
 #include "config/metrics_port.h"
@@ -322,7 +322,7 @@ static void stop_moved_children(struct service *self)
     for (uint32_t i = 0; i < DAEMONS_MAX; i++) {
         const struct config_endpoint *address = process_get_address(&self->config, process_get_daemon(i));
         if (!has_moved(self, i) || self->child[i].is_stopping ||
-            (!init_is_loopback(address) && (self->config.copies < 2 || self->lookup->is_local[i])))
+            (!endpoint_is_loopback(address) && (self->config.copies < 2 || self->lookup->is_local[i])))
             continue;
         log_line(LOG_INFO, "run", "stop", "", "stopping %s, which has moved to %s",
                  process_format_daemon(process_get_daemon(i), name), address->host);

@@ -6,8 +6,8 @@
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/snapshot.h"
 #include "client/conn/identify.h"
-#include "cli/admin/init_plan.h"
 #include "client/conn/discover_snapd.h"
+#include "config/endpoint.h"
 
 /** Fails if the grid is reached through a forwarded port, and another server is at the address that it reports for
  *  itself. The snapshot addresses that it reports would then lead to that server's grid. */
@@ -21,7 +21,7 @@ static enum cli_exit check_reported_addresses(const struct cli *cli, const struc
         const struct config_node *node = &config->node[i];
         bool may_be_forwarded =
             strstr(cli->url.addresses, node->address.text) &&
-            (init_is_loopback(&node->address) || strcmp(node->address.host, node->snapshot_address.host) != 0);
+            (endpoint_is_loopback(&node->address) || strcmp(node->address.host, node->snapshot_address.host) != 0);
         if (!may_be_forwarded || !identify_process(&query, &node->address, &chosen))
             continue;
         if (strcmp(node->address.text, chosen.own_address.text) == 0 ||

@@ -12,6 +12,8 @@
 struct buffer_cache {
     void *buffers[BUFFER_CACHE_COUNT]; /* owned */
     unsigned count;
+    size_t bytes;     /* Capacity of the cached buffers. */
+    unsigned threads; /* The server's I/O threads, whose caches share one budget. 0 counts as 1. */
 };
 
 /** Like malloc() and free(). */

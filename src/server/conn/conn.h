@@ -73,6 +73,7 @@ struct conn {
     bool large;      /* pending holds the beginning of a large frame; linked in io->large */
     bool had_large;  /* the last frame was large */
     bool excess;     /* above max_connections: only a server may stay */
+    bool is_unix;    /* on a Unix socket; the index into io->open_conns */
     bool unproven;   /* on a Unix socket: the client has not sent the key yet */
     bool is_fresh;   /* it may be for the gateway: it is TCP, and its input so far is the start of the HTTP/2 preface */
     bool has_sessions; /* it has named sessions as their client */

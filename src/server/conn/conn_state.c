@@ -144,6 +144,7 @@ void conn_open(struct io_thread *io, struct conn *conn)
                      channel_recheck_peer(&conn->channel, NULL) != MCOMP_OK)) {
         rights_free(rights);
         channel_close(&conn->channel);
+        atomic_fetch_sub(&io->open_conns[conn->is_unix], 1);
         release_slot(io, conn->caller.tenant, false);
         tenants_release(&io->server->tenants, conn->caller.tenant);
         atomic_fetch_add(&io->server->refused, 1);
@@ -304,6 +305,7 @@ static void close_socket(struct conn *conn)
     lock_service_disconnect(conn);
     if (conn->kept > 0)
         waiting_disconnect(&io->server->waiting, conn, &conn->caller.tenant->waiting);
+    atomic_fetch_sub(&io->open_conns[conn->is_unix], 1);
     release_slot(io, conn->caller.tenant, conn->displaced);
 }
 

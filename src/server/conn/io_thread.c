@@ -330,6 +330,7 @@ enum mcomp_status io_thread_start(struct io_thread **out, struct server *server,
     io->server = server;
     io->executor = (struct executor){.node = &server->node, .writer = index, .arena = &io->arena, .stats = &io->stats};
     io->index = index;
+    io->buffer_cache.threads = server->config.server.io_threads;
     atomic_init(&io->ticked_ns, clock_mono_ns());
     segment_extend_reading(server->node.segment, clock_mono_ns() + DIRECT_READS_NS);
     io->loop = ev_loop_new(EVFLAG_AUTO);

@@ -64,11 +64,12 @@ struct io_thread {
     ev_timer watch_timer;     /* Runs while there are watches (watch.h). */
     uint32_t watched_pages;   /* Pages watched by all connections of the thread. */
     uint64_t watch_polls;
-    _Atomic bool has_surplus;     /* Set by io_thread_request_eviction(). */
-    uint32_t close_requests_seen; /* Last value of connected_users_close_requests that was handled. */
-    uint32_t rights_version;      /* Version from which the connections' rights were computed. */
-    bool draining;                /* The server is stopping. */
-    uint64_t drain_end_ns;        /* Deadline after which the remaining connections are aborted. */
+    _Atomic uint32_t open_conns[2]; /* Number of TCP and of Unix connections. The main thread counts new ones. */
+    _Atomic bool has_surplus;       /* Set by io_thread_request_eviction(). */
+    uint32_t close_requests_seen;   /* Last value of connected_users_close_requests that was handled. */
+    uint32_t rights_version;        /* Version from which the connections' rights were computed. */
+    bool draining;                  /* The server is stopping. */
+    uint64_t drain_end_ns;          /* Deadline after which the remaining connections are aborted. */
 
     uint8_t *in;  /* owned; IO_IN_BYTES, plus WIRE_SHORT_REQUEST_BYTES of padding for over-reads */
     uint8_t *out; /* owned, IO_OUT_BYTES: responses to the connection that is being served */
@@ -83,8 +84,8 @@ struct io_thread {
 MUST_CHECK enum mcomp_status io_thread_start(struct io_thread **io, struct server *server, uint32_t index,
                                              struct err *err);
 
-/** Transfers an accepted connection to the thread. Its channel and tenant must be set, and all other fields zero.
- *  Thread-safe. */
+/** Transfers an accepted connection to the thread. Its channel, tenant and is_unix must be set, and all other fields
+ * zero. Thread-safe. */
 void io_thread_adopt(struct io_thread *io, struct conn *conn);
 
 /** Makes the thread evict the surplus connections of its tenants. Thread-safe. */

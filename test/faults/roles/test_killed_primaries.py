@@ -12,7 +12,9 @@ import contextlib
 import functools
 import os
 import random
+import re
 import unittest
+from pathlib import Path
 
 from faults.roles.workloads import Load, Pace
 from lib import case
@@ -31,6 +33,35 @@ class MemoryGrid(ReplicatedGrid):
         if code := self.processes[node, side].process.poll():
             raise AssertionError(f"the process {node, side} has exited with {code}")
         return super().status(node, side)
+
+
+class ChangingThreads(ReplicatedGrid):
+    """Each start gives a process another number of I/O threads than it had, and than its partner has."""
+
+    def __init__(self, **options) -> None:
+        super().__init__(**options)
+        self.io_threads: dict[tuple[int, int], int] = {}
+        self.thread_rng = random.Random(SEED)
+
+    def start_processes(self, *which: tuple[int, int]) -> None:
+        for node, side in which:
+            taken = {self.io_threads.get((node, either)) for either in (HOME, SECOND)}
+            self.io_threads[node, side] = self.thread_rng.choice(sorted({1, 2, 3, 8} - taken))
+        super().start_processes(*which)
+
+    def config_of(self, node: int, side: int) -> str:
+        shared = Path(super().config_of(node, side))
+        own = shared.with_name(f"{node}-{side}.cfg")
+        own.write_text(re.sub(r"io_threads = \d+", f"io_threads = {self.io_threads[node, side]}", shared.read_text()))
+        return str(own)
+
+
+class ChangingMemoryGrid(ChangingThreads, MemoryGrid):
+    pass
+
+
+class ChangingDurableGrid(ChangingThreads, DurableGrid):
+    pass
 
 
 class Campaign:
@@ -138,8 +169,16 @@ class KilledPrimaries(unittest.TestCase):
     def test_journal_with_one_io_thread(self) -> None:
         self.check(DurableGrid, 1)
 
+    @case.only_in_full_runs
     def test_journal_with_several_io_threads(self) -> None:
         self.check(DurableGrid, 3)
+
+    @case.only_in_full_runs
+    def test_memory_with_changing_io_threads(self) -> None:
+        self.check(ChangingMemoryGrid, 3)
+
+    def test_journal_with_changing_io_threads(self) -> None:
+        self.check(ChangingDurableGrid, 3)
 
 
 if __name__ == "__main__":

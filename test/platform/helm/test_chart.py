@@ -42,11 +42,11 @@ class Templates(ChartCase):
         for size in ("4GiB", "64MiB", "32GiB", "256GiB")[: case.scale(4, least=2)]:
             self.mcomp("", "init", "--production", size, "--name", "mcomp", "--size", size, *hosts)
             expected = self.mcomp((self.directory / size / "mcomp.cfg").read_text(), "config", "check")
-            objects = render(size=size, maxPods=3)
+            objects = render(size=size, maxPods=3, config={"server": {"io_threads": "auto"}})
             self.assertEqual(self.mcomp(get_config(objects), "config", "check"), expected)
 
     def test_pods_get_what_init_asks_for(self) -> None:
-        tuned = {"server": {"workers": 8, "max_message": "32Mi"}, "snapshot": {"keep_daily": 7}}
+        tuned = {"server": {"io_threads": "auto", "workers": 8, "max_message": "32Mi"}, "snapshot": {"keep_daily": 7}}
         for values in ({"pods": 9}, {"pods": 5, "maxPods": 5, "size": "5001Mi", "config": tuned}):
             objects = render(**values)
             printed = self.mcomp(get_config(objects), "init", "--production", ".")

@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include "base/cpus.h"
 #include "base/memory.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -133,6 +134,38 @@ static void path_that_leads_nowhere_ends_at_the_top(void **state)
     expect(*state, 8 * MIB, true);
 }
 
+static uint64_t read_cpu_quota(const struct kernel *kernel)
+{
+    char proc[128], cgroup[128];
+    snprintf(proc, sizeof proc, "%s/proc", kernel->top);
+    snprintf(cgroup, sizeof cgroup, "%s/cgroup", kernel->top);
+    return cpus_read_quota(proc, cgroup);
+}
+
+static void lowest_cpu_quota_is_rounded_up(void **state)
+{
+    assert_int_equal(read_cpu_quota(*state), UINT64_MAX);
+    put(*state, "proc/self", "cgroup", "0::/pod/container\n");
+    put(*state, "cgroup/pod/container", "cpu.max", "max 100000\n");
+    assert_int_equal(read_cpu_quota(*state), UINT64_MAX);
+    put(*state, "cgroup/pod", "cpu.max", "400000 100000\n");
+    assert_int_equal(read_cpu_quota(*state), 4);
+    put(*state, "cgroup/pod/container", "cpu.max", "125000 50000\n");
+    assert_int_equal(read_cpu_quota(*state), 3);
+}
+
+static void cpu_quota_of_version_1(void **state)
+{
+    put(*state, "proc/self", "cgroup", "5:cpuset:/other\n3:cpuacct,cpu:/docker\n");
+    put(*state, "cgroup/cpu/other", "cpu.cfs_quota_us", "100000\n");
+    put(*state, "cgroup/cpu/other", "cpu.cfs_period_us", "100000\n");
+    put(*state, "cgroup/cpu/docker", "cpu.cfs_quota_us", "-1\n");
+    put(*state, "cgroup/cpu/docker", "cpu.cfs_period_us", "100000\n");
+    assert_int_equal(read_cpu_quota(*state), UINT64_MAX);
+    put(*state, "cgroup/cpu/docker", "cpu.cfs_quota_us", "600000\n");
+    assert_int_equal(read_cpu_quota(*state), 6);
+}
+
 static void this_machine_has_memory(void **state)
 {
     (void)state;
@@ -148,6 +181,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(limit_of_version_1, make, drop),
         cmocka_unit_test_setup_teardown(tightest_of_all_groups_above_counts, make, drop),
         cmocka_unit_test_setup_teardown(path_that_leads_nowhere_ends_at_the_top, make, drop),
+        cmocka_unit_test_setup_teardown(lowest_cpu_quota_is_rounded_up, make, drop),
+        cmocka_unit_test_setup_teardown(cpu_quota_of_version_1, make, drop),
         cmocka_unit_test(this_machine_has_memory),
     };
     return cmocka_run_group_tests_name("memory", tests, NULL, NULL);

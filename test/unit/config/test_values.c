@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "config/io_threads.h"
 #include "unit/config/parse.h"
 
 #define SMALLEST "grid=g segment_size=4096 nodes=1 node 0{address=\"a:1\"}"
@@ -317,6 +318,41 @@ static void added_nodes_are_listed_until_they_join(void **state)
     parsed_free(&three);
 }
 
+static void auto_io_threads_are_hashed_as_the_word(void **state)
+{
+    (void)state;
+    struct parsed plain = parse_good(SMALLEST), automatic = parse_good(SMALLEST " server { io_threads = \"auto\" }");
+    assert_int_equal(automatic.config.server.io_threads, IO_THREADS_AUTO);
+    for (unsigned count = 1; count <= IO_THREADS_AUTO_MAX; count++) {
+        char text[sizeof SMALLEST + 48];
+        snprintf(text, sizeof text, SMALLEST " server { io_threads = %u }", count);
+        struct parsed fixed = parse_good(text);
+        assert_int_not_equal(fixed.config.hash, automatic.config.hash);
+        assert_int_equal(fixed.config.hash == plain.config.hash, count == 1);
+        parsed_free(&fixed);
+    }
+    parsed_free(&plain);
+    parsed_free(&automatic);
+}
+
+static void auto_io_threads_divide_half_of_the_cpus(void **state)
+{
+    (void)state;
+    static const uint32_t cases[][3] = {{1, 1, 1}, {3, 1, 1}, {4, 1, 2}, {16, 1, 8}, {16, 2, 4}, {16, 3, 2}, {16, 9, 1}, {256, 2, 8}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        assert_int_equal(io_threads_divide(cases[i][0], cases[i][1]), cases[i][2]);
+    struct parsed pairs = parse_good("grid=g segment_size=4096 nodes=3 copies=2 node 0{address=\"a:1\" second_address=\"b:2\"}"
+                                     " node 1{address=\"b:1\" second_address=\"c:2\"} node 2{address=\"c:1\" second_address=\"a:2\"}"
+                                     " added_node 3{address=\"d:1\" second_address=\"a:3\"}");
+    assert_int_equal(io_threads_count_servers(&pairs.config, &pairs.config.node[0].address), 3);
+    assert_int_equal(io_threads_count_servers(&pairs.config, &pairs.config.node[0].second_address), 2);
+    assert_int_equal(io_threads_count_servers(&pairs.config, &pairs.config.node[3].address), 1);
+    struct parsed local = parse_good("grid=g segment_size=4096 nodes=2 node 0{address=\"127.0.0.1:1\"} node 1{address=\"127.0.0.2:1\"}");
+    assert_int_equal(io_threads_count_servers(&local.config, &local.config.node[1].address), 2);
+    parsed_free(&pairs);
+    parsed_free(&local);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -329,6 +365,8 @@ int main(void)
         cmocka_unit_test(bounds),
         cmocka_unit_test(max_message_is_cut_to_the_segment),
         cmocka_unit_test(print_says_everything),
+        cmocka_unit_test(auto_io_threads_are_hashed_as_the_word),
+        cmocka_unit_test(auto_io_threads_divide_half_of_the_cpus),
         cmocka_unit_test(added_nodes_are_listed_until_they_join),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
