@@ -175,7 +175,7 @@ class Readme(unittest.TestCase):
         with open(self.path("train.py"), "w", encoding="utf-8") as file:
             file.write(blocks("docs/use/arrays.md")[0][1])
         train = f"{shlex.quote(sys.executable)} train.py 2>snapshot.log"
-        steps = session("docs/use/arrays.md", "Read and write", "Use other libraries", "Types and files")
+        steps = session("docs/use/arrays.md", "Read and write", "Append rows", "Use other libraries", "Types and files")
         self.assertGreaterEqual(len(steps), 2)
         with dev_grid() as url:
             repeat_if_late(lambda: self.run_session([(train, "True\n")], url))
