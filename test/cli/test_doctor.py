@@ -17,7 +17,7 @@ import urllib.request
 
 from cli import run
 from lib import case
-from lib.grid import Grid, Port
+from lib.grid import SHARED_MEMORY, Grid, JournaledGrid, Port
 from lib.pairs import Pairs
 from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.stalls import Late, assert_answered, timing, with_timeout_option
@@ -47,6 +47,20 @@ class Doctor(unittest.TestCase):
             if text == "no server responds" or set(re.findall(r"[\d-]+", text.partition("likewise for")[2])) - set(map(str, dead)):
                 raise Late(text)
         return code, found
+
+    def test_a_node_without_its_volume_does_not_have_its_data_on_disk(self):
+        with JournaledGrid(nodes=2, snapd=True) as grid:
+            grid.mcomp("write", "1MiB", "--text", "lost")
+            grid.mcomp("snapshot", "now")
+            grid.mcomp("write", 0, "--text", "newer")  # so node 1 cannot go back to the snapshot by itself
+            self.assertIn("2 of 2 nodes have all their data on disk", str(self.findings(grid)))
+            grid.kill(1)
+            for path in (*pathlib.Path(SHARED_MEMORY).glob(f"mcomp.{grid.name}.1*"), *pathlib.Path(grid.path("")).rglob(f"{grid.name}.1.*")):
+                path.unlink()
+            grid.start(1)
+            wait_until(lambda: "power cut would" not in str(self.findings(grid)), what="a new journal")
+            code, found = self.findings(grid)
+            self.assertEqual((code, "have all their data" in str(found)), (1, False), found)
 
     def test_a_sound_grid(self):
         with Grid(nodes=2, snapd=True) as grid:

@@ -393,7 +393,9 @@ static void check_journals(struct doctor *doctor, const struct checked_process *
         const struct mcomp_journal *journal = &patients[i].state->journal;
         const char *side = !process_survey_get_copy(&doctor->view->survey, i)->role ? "" : patients[i].is_second ? ", second process" : ", home process";
         known += journal->state != MCOMP_JOURNAL_STATE_NONE;
-        whole += journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].state->journal_warning[0];
+        /* A node that has lost its data may have a new, complete journal of its empty memory. */
+        const bool has_data = patients[i].state->status.restore_state == MCOMP_RESTORE_STATE_NONE && !patients[i].recovery.zeros_ns;
+        whole += has_data && journal->state == MCOMP_JOURNAL_STATE_WHOLE && !patients[i].state->journal_warning[0];
         disks_check_journal(&doctor->findings, i, side, journal, patients[i].state->journal_warning);
         if (journal->state == MCOMP_JOURNAL_STATE_FAILS)
             find_effect(doctor, CAUSED_BY_DISK, i, GRADE_BAD, "journal",
