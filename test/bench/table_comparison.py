@@ -9,14 +9,17 @@ from collections.abc import Callable
 
 import numpy as np
 
+from array_stores import JournaledGrid as DurableGrid
 from table_stores import Array, Mcomp, Ray, Redis, Store, start_ray
+
+from lib.grid import Grid, JournaledGrid
 
 BATCH, CALLS, K = 4096, 16, 10
 CASES = [(optimizer, width) for width in (16, 128) for optimizer in ("Adagrad", "Adam", "SGD")]
 # the least ratio of the cheaper peer's CPU time to mcomp's
 GOALS = {"gather": 2.5, "step": 2.0, "fill": 1.0, "top": 1.0}
 SPACE_GOAL = 2.0  # the greatest mean of region bytes per row byte, while a table of 1 KiB rows grows
-COLUMNS = "mcomp", "Ray", "Redis", "durable"
+COLUMNS = "mcomp", "Ray", "Redis", "journal", "durable"
 
 
 class Case:
@@ -27,12 +30,14 @@ class Case:
         self.random = np.random.default_rng(1)
         self.ids = self.random.permutation(np.unique(self.random.integers(1 << 63, size=options.rows)))
         self.gradients = self.random.standard_normal((BATCH, width), "f4")
-        self.mcomp = Mcomp(stack, optimizer, width, options.rows, False)
+        self.mcomp = Mcomp(stack, optimizer, width, options.rows, Grid)
         self.stores: dict[str, Store] = {"mcomp": self.mcomp, "Ray": Ray(stack, optimizer, width, options.rows)}
         if optimizer != "SGD":
             self.stores["Redis"] = Redis(stack, optimizer, width)
+        if not options.no_durable:
+            self.stores["journal"] = Mcomp(stack, optimizer, width, options.rows, JournaledGrid)
         if optimizer == "Adagrad" and not options.no_durable:
-            self.stores["durable"] = Mcomp(stack, optimizer, width, options.rows, True)
+            self.stores["durable"] = Mcomp(stack, optimizer, width, options.rows, DurableGrid)
 
     def report(self, work: str, goal: str, seconds: dict[str, float]) -> None:
         ratio = min(seconds[peer] for peer in ("Ray", "Redis") if peer in seconds) / seconds["mcomp"]
@@ -89,7 +94,7 @@ class Case:
 def compare(options: argparse.Namespace) -> bool:
     """Prints milliseconds of CPU time per call. Returns true if all goals are met."""
     misses = 0
-    print(f"{options.rows} rows, {BATCH} random ids per call; durable: mcomp with two copies and a journal")
+    print(f"{options.rows} rows, {BATCH} random ids per call; journal: mcomp with one; durable: with two copies too")
     print(f"| Call | Width | {' | '.join(COLUMNS)} | Cheaper peer / mcomp |")
     with start_ray():
         for optimizer, width in CASES:

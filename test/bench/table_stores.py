@@ -18,7 +18,7 @@ import scipy.sparse
 from pandas._libs.hashtable import Int64HashTable
 
 import measure
-from array_stores import JournaledGrid, import_ray
+from array_stores import import_ray
 from lib.grid import Grid
 
 Array = np.ndarray[Any, Any]
@@ -89,10 +89,10 @@ class Store:
 class Mcomp(Store):
     """A table that starts empty and without a size."""
 
-    def __init__(self, stack: contextlib.ExitStack, optimizer: str, width: int, rows: int, is_durable: bool) -> None:
+    def __init__(self, stack: contextlib.ExitStack, optimizer: str, width: int, rows: int, kind: type[Grid]) -> None:
         self.row_bytes = 4 * sum(list_widths(optimizer, width))
         size = f"{64 + rows * (self.row_bytes + 64) // MIB}MiB"
-        real = stack.enter_context((JournaledGrid if is_durable else Grid)(nodes=SHARDS, segment_size=size))
+        real = stack.enter_context(kind(nodes=SHARDS, segment_size=size))
         self.pids = [daemon.pid for daemon in real.past]
         self.grid = stack.enter_context(mcomp.Grid(real.config, timeout=60))
         self.table = self.grid.table("t", width, optimizer=getattr(mcomp, optimizer)(LR), scale=SCALE)

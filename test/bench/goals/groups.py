@@ -8,6 +8,7 @@ import contextlib
 import dataclasses
 import os
 import signal
+import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -92,8 +93,8 @@ class Bench:
             **{name: start_peer(self.stack, path, is_production=True) for name, path in self.peers.items()},
         }
 
-    def start_plain(self, is_spread: bool = False) -> dict[str, Store]:
-        grids = self.start_grids(self.stack, OURS, is_spread=is_spread)
+    def start_plain(self, is_spread: bool = False, **settings: str) -> dict[str, Store]:
+        grids = self.start_grids(self.stack, OURS, is_spread=is_spread, **settings)
         return {**grids, "Redis": start_peer(self.stack, self.peers["Redis"])}
 
 
@@ -135,10 +136,10 @@ def measure_network(bench: Bench) -> Iterator[Row]:
 
 
 def compare_pipelined(
-    bench: Bench, fill: str, workload: str, shape: tuple[int, int], disk: str | None = None
+    bench: Bench, fill: str, workload: str, shape: tuple[int, int], disk: str | None = None, **settings: str
 ) -> dict[str, Rounds]:
     """Runs a workload of load.c on new servers, so that the peers need not evict another row's keys. With `disk`, they
-    have the production setup."""
+    have the production setup. `settings` are those of Grid."""
 
     def measure(server: Server, checkout: str | None, kind: str, seconds: float) -> Result:
         with build_of_checkout(checkout):
@@ -153,7 +154,7 @@ def compare_pipelined(
         for name in (OURS, LEASED) if disk else (OURS,):
             for side, checkout in bench.list_checkouts(name).items():
                 with build_of_checkout(checkout):
-                    grid = start_mcomp(1, disk, "80MiB", read_lease=name == LEASED)
+                    grid = start_mcomp(1, disk, "80MiB", read_lease=name == LEASED, **settings)
                     servers[side] = stack.enter_context(grid), checkout
         for server in servers.values():
             measure(*server, fill, bench.seconds / 4)
@@ -203,6 +204,22 @@ def measure_three_nodes(bench: Bench) -> Iterator[Row]:
     yield from bench.create_rows("hot transfer", bench.compare_calls(stores, languages, Work("hot_transfer", keys=7)))
 
 
+def measure_journal(bench: Bench) -> Iterator[Row]:
+    """The rows that a plain grid loses or draws, with the journal of `mcomp init`. The peers keep nothing on disk."""
+    directory = bench.stack.enter_context(tempfile.TemporaryDirectory(dir=DISK))
+    journal = f'journal = "always"\njournal_directory = "{directory}"'
+    results = compare_pipelined(bench, "evictions:8000", "evictions:8000", (4, 16), None, settings=journal)
+    yield from bench.create_rows("journal, put 8 KB into a full cache, 4×16", results)
+    os.environ["BENCH_BYTES"] = "1"
+    stores, languages = bench.start_plain(is_spread=True, settings=journal), ["Python"] * PROCESSES
+    works = {
+        "journal, put_many 20 × 8 KB": fill_stores(stores, 8000)._replace(kind="put_many", batch=20),
+        "journal, hot transfer": Work("hot_transfer", keys=7),
+    }
+    for label, work in works.items():
+        yield from bench.create_rows(label, bench.compare_calls(stores, languages, work))
+
+
 def measure_plain(bench: Bench) -> Iterator[Row]:
     stores = bench.start_plain()
     get = fill_stores(stores, 100)
@@ -221,5 +238,6 @@ GROUPS: dict[str, Callable[[Bench], Iterator[Row]]] = {
     "pipelined": measure_pipelined,
     "full-cache": measure_full_cache,
     "three-nodes": measure_three_nodes,
+    "journal": measure_journal,
     "plain": measure_plain,
 }
