@@ -24,6 +24,7 @@
 #include "server/council/member.h"
 #include "server/gateway/gateway.h"
 #include "server/join/membership.h"
+#include "server/journal/downgrade.h"
 #include "server/journal/replicated.h"
 #include "server/migration/shared.h"
 #include "server/migration/thread.h"
@@ -759,6 +760,8 @@ void server_fill_journal(const struct config *config, const struct node_journal 
     if (!journal->writer)
         return;
     journal_writer_get_status(journal->writer, &status);
+    if (downgrade_is_requested())
+        result->journal_warning = (char *)downgrade_describe(status.has_updates);
     text[0] = 0;
     if (status.state == JOURNAL_STATE_FAILS)
         text_show(text, sizeof text, status.problem, strlen(status.problem)); /* it names a file */

@@ -7,6 +7,8 @@
 #include "base/log.h"
 #include "base/time_units.h"
 #include "net/daemon/deadline.h"
+#include "base/test_defects.h"
+#include "server/journal/downgrade.h"
 #include "server/journal/sync_record.h"
 #include "server/journal/writer_internal.h"
 #include "storage/segment/changes/changes.h"
@@ -30,6 +32,26 @@ void writer_request_work(struct journal_writer *writer)
 bool writer_has_records(const struct journal_writer *writer)
 {
     return segment_changes_end(writer->options.segment) != atomic_load(&writer->receiver.consumed);
+}
+
+enum mcomp_status writer_append(struct journal_writer *writer, uint32_t flags, const uint8_t *records, size_t bytes,
+                                struct err *err)
+{
+    struct journal *journal = writer->options.journal;
+    uint64_t updates_end = segment_changes_updates_end(writer->options.segment);
+    if (updates_end > journal_next_location(journal)->position && !DEFECT(UPDATES_UNANNOUNCED)) {
+        writer->updates_end = updates_end;
+        atomic_store(&writer->has_updates, true);
+        journal_require_updates(journal);
+    }
+    return journal_append(journal, flags, records, bytes, err);
+}
+
+bool writer_must_replace_updates(const struct journal_writer *writer)
+{
+    const struct journal_info *info = journal_get_info(writer->options.journal);
+    return downgrade_is_requested() && info->has_updates && info->base.position < writer->updates_end &&
+           !DEFECT(DOWNGRADE_KEEPS_BASE);
 }
 
 bool writer_has_usable_base(const struct journal_writer *writer)

@@ -168,7 +168,7 @@ static enum mcomp_status append_records(struct journal_writer *writer, struct fo
         bytes = read_notes(journal, &next, records, bytes, &next_stripe);
         set_stamp(writer, *end + bytes);
         uint32_t flags = !state->in_gap ? 0 : next.in_gap ? JOURNAL_GAP_BEGIN : JOURNAL_GAP_BEGIN | JOURNAL_GAP_END;
-        enum mcomp_status code = journal_append(journal, flags, records, bytes, err);
+        enum mcomp_status code = writer_append(writer, flags, records, bytes, err);
         if (code != MCOMP_OK)
             return code;
         if (next.checkpoint != CHECKPOINT_NONE)
@@ -194,7 +194,8 @@ static void update_checkpoint(struct journal_writer *writer)
          writer_set_base(writer, &begin, journal_next_location(journal)->position)))
         follower->state.checkpoint = CHECKPOINT_NONE;
     bool is_idle = follower->state.checkpoint == CHECKPOINT_NONE && !follower->state.in_gap;
-    bool is_needed = !writer_has_usable_base(writer) || (is_idle && writer_shrink_file(writer)) ||
+    bool is_needed = !writer_has_usable_base(writer) || writer_must_replace_updates(writer) ||
+                     (is_idle && writer_shrink_file(writer)) ||
                      (!writer_has_space_for(writer, RESERVED_BASES) && !DEFECT(FOLLOWER_FILLS_UP));
     atomic_store(&follower->wants_checkpoint, is_needed && follower->state.checkpoint == CHECKPOINT_NONE);
 }

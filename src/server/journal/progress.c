@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/clock.h"
+#include "server/journal/downgrade.h"
 #include "server/journal/replicated.h"
 #include "storage/journal/scrub.h"
 
@@ -50,6 +51,7 @@ static void *progress_main(void *arg)
         node_state_set_journal_position(progress->state, journal_writer_recorded_position(progress->writer));
         if (running && config_node_count(progress->config) > progress->config->nodes)
             (void)journal_writer_set_flag(progress->writer, JOURNAL_FLAG_GROWN, true);
+        downgrade_check_file(progress->config);
         if (running)
             scrub_journal(progress);
     }
@@ -71,6 +73,7 @@ enum mcomp_status journal_progress_start(struct journal_progress **out, struct j
     if (!progress)
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "out of memory for the journal");
     *progress = (struct journal_progress){.writer = writer, .config = config, .state = state};
+    downgrade_check_file(config);
     journal_name(progress->name, config->grid, node);
     pthread_mutex_init(&progress->lock, NULL);
     clock_cond_init(&progress->changed);

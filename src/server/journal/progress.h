@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Copies the journal's durable position to the node's state file, so that the next server can recognise an outdated
  *  copy of the journal. Also scrubs the journal up to that position continuously, and reports damage to the writer.
+ *  And it looks for the file that asks for a downgrade.
  *
  *  This runs on its own thread, because clients wait for the journal's thread, and the state file may be on a slower
  *  disk. */

@@ -117,6 +117,7 @@ enum journal_state {
 };
 
 struct journal_writer_status {
+    bool has_updates; /* see journal_info */
     enum journal_state state;
     uint32_t percent;        /* progress of the first base */
     uint64_t bytes;          /* size of the ring */

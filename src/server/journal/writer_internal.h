@@ -51,6 +51,7 @@ struct journal_writer {
     enum journal_job job;          /* current job of the base thread */
     struct journal_location begin; /* where the base in progress starts */
     uint64_t last_base_end;        /* position after the last base that this writer has completed, or 0 */
+    uint64_t updates_end;          /* no record from this position on holds an update */
     struct journal_fork fork;      /* the header's fork when the writer was opened; constant */
     uint64_t lsn_offset;           /* LSN minus position; constant, and readable by any thread, for a primary */
     struct follower follower;
@@ -67,7 +68,8 @@ struct journal_writer {
     _Atomic uint64_t durable_position; /* copy of journal_durable_position() as of the last sync */
     /* arguments of a pending journal_writer_report_damage(); the offset is 0 if there is none */
     _Atomic uint64_t bad_offset, bad_base_position;
-    _Atomic bool damaged; /* a replay from the newest base would fail */
+    _Atomic bool damaged;     /* a replay from the newest base would fail */
+    _Atomic bool has_updates; /* copy of journal_info.has_updates */
     _Atomic bool sleeping, is_complete;
     _Atomic bool has_request;                    /* there is work other than records, such as a finished job */
     _Atomic uint32_t wanted_flags, stored_flags; /* enum journal_flag */
@@ -118,6 +120,14 @@ void writer_request_work(struct journal_writer *writer);
 
 /** Returns true if some records are not on disk yet. */
 bool writer_has_records(const struct journal_writer *writer);
+
+/** Like journal_append(), for the records that start at the journal's next position. If they may hold an update, the
+ *  header says so first. */
+MUST_CHECK enum mcomp_status writer_append(struct journal_writer *writer, uint32_t flags, const uint8_t *records,
+                                           size_t bytes, struct err *err);
+
+/** Returns true if a downgrade is requested, and a replay may still meet updates. */
+bool writer_must_replace_updates(const struct journal_writer *writer);
 
 /** Returns true if a replay would succeed. Any thread. */
 bool writer_has_usable_base(const struct journal_writer *writer);

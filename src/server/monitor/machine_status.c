@@ -13,6 +13,7 @@
 #include "server/monitor/file_probe.h"
 #include "server/monitor/link_probe.h"
 #include "server/monitor/periodic.h"
+#include "server/monitor/upgrade_probe.h"
 
 #define DIRECTORIES 3u
 #define INTERVAL_NS UINT64_C(2000000000)
@@ -61,6 +62,7 @@ void machine_status_start(const struct config *config, uint32_t node, bool secon
         snprintf(paths[i], sizeof paths[i], "%s", directories[i]);
         text_show(printable_paths[i], sizeof printable_paths[i], paths[i], strlen(paths[i]));
     }
+    upgrade_probe_init(config, node, second);
     has_probes = disk_probe_start(config, node, second);
     has_probes &= periodic_start(&task);
     has_probes &= file_probe_start(config, node, second, has_listen_option);
@@ -72,6 +74,7 @@ void machine_status_stop(void)
     periodic_stop(&task);
     disk_probe_stop();
     link_probe_stop();
+    upgrade_probe_stop();
     file_probe_stop();
 }
 

@@ -8,6 +8,7 @@
 #include "base/lock_guard.h"
 #include "base/minmax.h"
 #include "base/text.h"
+#include "server/journal/downgrade.h"
 #include "net/tls/context.h"
 
 static struct {
@@ -42,6 +43,7 @@ void process_status_fill(Mcomp__V1__StatusResult *status)
 {
     static _Thread_local char problem[ERR_TEXT_BYTES], marker[ERR_TEXT_BYTES];
     struct tls_context *tls = tls_context_get_default();
+    status->logs_updates = !downgrade_is_requested();
     status->state_unsafe = atomic_load(&is_state_unsafe);
     if (tls) {
         struct identity self;

@@ -96,6 +96,7 @@ struct primary {
     _Atomic bool awaits_checkpoint;
     _Atomic bool is_behind;                   /* See primary_is_behind_partner(). */
     _Atomic bool partner_grants_lease;        /* Copy of sender.partner.grants_lease, for other threads. */
+    _Atomic bool partner_computes_updates;    /* Likewise. It outlasts the connection. */
     _Atomic bool must_notify;                 /* Waiting replies must check again whether they are confirmed. */
     _Atomic bool disable_requested, disabled; /* Disabling replication was requested, and has completed. */
 };
@@ -160,6 +161,11 @@ enum primary_mode primary_mode(const struct primary *primary)
 bool primary_gets_leases(const struct primary *primary)
 {
     return primary_mode(primary) == PARTNER_PAIRED && atomic_load(&primary->partner_grants_lease);
+}
+
+bool primary_partner_computes_updates(const struct primary *primary)
+{
+    return atomic_load(&primary->partner_computes_updates);
 }
 
 void primary_disable_replication(struct primary *primary)
@@ -540,6 +546,7 @@ static enum mcomp_status handshake_cb(void *arg, struct err *err)
 {
     struct primary *primary = arg;
     bool alone = atomic_load(&primary->mode) == PARTNER_ALONE;
+    atomic_store(&primary->partner_computes_updates, primary->sender.partner.computes_updates);
     enum mcomp_status code = alone ? start_resync(primary, err) : resume_stream(primary, err);
     primary->handshake_done = code == MCOMP_OK;
     if (primary->sender.partner.difference.bytes > 0 && difference_get().bytes == 0)

@@ -85,6 +85,9 @@ enum primary_mode primary_mode(const struct primary *primary);
 /** Returns true if a backup is connected and grants read leases, for status output. Thread-safe. */
 bool primary_gets_leases(const struct primary *primary);
 
+/** Returns true if the partner, when it last connected, accepted records that hold updates. Thread-safe. */
+bool primary_partner_computes_updates(const struct primary *primary);
+
 /** Returns true if the partner is not resynced because its journal has acknowledged changes that this process lacks.
  *  Returns false again once the partner is unreachable. Thread-safe. */
 bool primary_is_behind_partner(const struct primary *primary);

@@ -3,76 +3,39 @@
 
 #include "base/le.h"
 #include "storage/segment/numeric/kernels.h"
+#include "storage/segment/numeric/stored_update.h"
 
 #define RANGE_BYTES_MIN 1024u
 
-/** Follows the only range of a record that is marked REDO_VALID_UPDATE. The fields are those of RowUpdate. */
-struct stored_update {
-    uint32_t op, type, operand_type;
-    uint16_t axis_count, operand_axes;
-    uint64_t operand_bytes, mask_bytes;
-    uint64_t axes[2 * AXES_MAX];
+/** Follows the only range of a record that is marked REDO_VALID_UPDATE. */
+struct redo_update {
+    struct stored_update arithmetic;
     struct update_progress progress;
-    uint8_t operands[]; /* The mask follows them. */
+    uint8_t data[];
 };
-_Static_assert(sizeof(struct stored_update) == 4272, "format");
+_Static_assert(sizeof(struct redo_update) == 4272, "format");
 
-#define OPERANDS_AT (sizeof(struct redo_record) + sizeof(struct redo_range) + sizeof(struct stored_update))
+#define DATA_AT (sizeof(struct redo_record) + sizeof(struct redo_range) + sizeof(struct redo_update))
 
-static struct stored_update *get_stored(struct redo_record *redo)
+static struct redo_update *get_stored(struct redo_record *redo)
 {
-    return (struct stored_update *)(void *)&redo->range[1];
-}
-
-static uint64_t count_mask_bytes(const struct numeric_update *update)
-{
-    return update->mask ? (update->axes->elements + 7) / 8 : 0;
-}
-
-/** Sets *update, which points into `stored` and to `axes`. Returns false if the axes are invalid. */
-static bool load_update(const struct stored_update *stored, struct numeric_update *update, struct axes *axes)
-{
-    *update = (struct numeric_update){.op = stored->op,
-                                      .type = stored->type,
-                                      .operand_type = stored->operand_type,
-                                      .operands = stored->operands,
-                                      .operand_bytes = stored->operand_bytes};
-    if (stored->axis_count == 0)
-        return true;
-    update->axes = axes;
-    update->mask = stored->mask_bytes ? stored->operands + stored->operand_bytes : NULL;
-    return !axes_parse(axes, (const uint8_t *)stored->axes, UINT64_C(2) * stored->axis_count, stored->operand_axes,
-                       number_bytes(update->type));
+    return (struct redo_update *)(void *)&redo->range[1];
 }
 
 bool in_place_is_possible(const struct numeric_update *update, uint64_t length, uint64_t record_bytes)
 {
     return length >= RANGE_BYTES_MIN && length <= UINT32_MAX &&
-           OPERANDS_AT + update->operand_bytes + count_mask_bytes(update) <= record_bytes - sizeof(struct redo_lane);
+           DATA_AT + update_data_bytes(update) <= record_bytes - sizeof(struct redo_lane);
 }
 
 void in_place_begin_locked(struct redo_record *redo, struct redo_range range, const struct numeric_update *update)
 {
-    struct stored_update *stored = get_stored(redo);
+    struct redo_update *stored = get_stored(redo);
     copy_compiler_barrier(); /* The previous record must be invalid before it is overwritten. */
     redo->range_count = 1;
     redo->data_bytes = range.length;
     redo->range[0] = range;
-    stored->op = update->op;
-    stored->type = update->type;
-    stored->operand_type = update->operand_type;
-    stored->axis_count = update->axes ? (uint16_t)update->axes->count : 0;
-    stored->operand_axes = 0;
-    for (size_t i = 0; i < stored->axis_count; i++) {
-        stored->axes[2 * i] = update->axes->axis[i].count;
-        stored->axes[2 * i + 1] = update->axes->axis[i].stride;
-        stored->operand_axes |= (uint16_t)(update->axes->axis[i].is_marked << i);
-    }
-    stored->operand_bytes = update->operand_bytes;
-    stored->mask_bytes = count_mask_bytes(update);
-    memcpy(stored->operands, update->operands, stored->operand_bytes);
-    if (update->mask)
-        memcpy(stored->operands + stored->operand_bytes, update->mask, stored->mask_bytes);
+    stored_update_save(&stored->arithmetic, stored->data, update);
     atomic_store_explicit(&stored->progress.window, 0, memory_order_relaxed);
     stored->progress.exceptions = 0;
     atomic_store_explicit(&redo->valid, REDO_VALID_UPDATE, memory_order_release);
@@ -102,10 +65,10 @@ void in_place_finish_locked(struct preserve *preserve, struct redo_record *redo,
                             struct layout_lane *lane, uint64_t word)
 {
     const struct redo_range range = redo->range[0];
-    struct stored_update *stored = get_stored(redo);
+    struct redo_update *stored = get_stored(redo);
     struct numeric_update update;
     struct axes axes;
-    bool is_valid = load_update(stored, &update, &axes);
+    bool is_valid = stored_update_load(&stored->arithmetic, stored->data, &update, &axes);
     MC_ASSERT(is_valid);
     preserve_before_record(preserve, redo, true, range.offset, range.length);
     copy_fence_before_stores();
@@ -118,19 +81,11 @@ void in_place_finish_locked(struct preserve *preserve, struct redo_record *redo,
 bool in_place_is_sane(struct redo_record *redo, uint64_t record_bytes, uint64_t segment_bytes)
 {
     const struct redo_range range = redo->range[0];
-    const struct stored_update *stored = get_stored(redo);
-    uint64_t space = record_bytes - OPERANDS_AT;
+    const struct redo_update *stored = get_stored(redo);
     struct numeric_update update;
     struct axes axes;
-    if (redo->range_count != 1 || range.offset > segment_bytes || range.length > segment_bytes - range.offset ||
-        stored->operand_bytes > space || stored->mask_bytes > space - stored->operand_bytes ||
-        !load_update(stored, &update, &axes) || !kernels_can_update(&update))
-        return false;
-    uint64_t operand_size = number_bytes(update.operand_type);
-    bool has_shape = update.axes
-                         ? range.length == axes.extent && update.operand_bytes / operand_size == axes.marked_elements
-                         : range.length % number_bytes(update.type) == 0;
-    return has_shape && range.length > 0 && range.length <= UINT32_MAX && update.operand_bytes > 0 &&
-           update.operand_bytes % operand_size == 0 && stored->mask_bytes == count_mask_bytes(&update) &&
+    return redo->range_count == 1 && range.offset <= segment_bytes && range.length <= segment_bytes - range.offset &&
+           stored_update_check(&stored->arithmetic, stored->data, record_bytes - DATA_AT, range.length, &update,
+                               &axes) &&
            kernels_can_resume(&update, range.length, &stored->progress);
 }

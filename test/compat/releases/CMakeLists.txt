@@ -12,6 +12,10 @@ foreach(length short long)
 endforeach()
 set_property(TEST releases-upgrade_steps-long APPEND PROPERTY LABELS long)
 
+mcomp_add_test(releases-downgrade ${MCOMP_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/test_downgrade.py)
+set_tests_properties(releases-downgrade PROPERTIES TIMEOUT 3600 LABELS compat/releases SKIP_RETURN_CODE 77
+  ENVIRONMENT "MCOMP_BUILD=${CMAKE_BINARY_DIR};MCOMP_TEST_TIMEOUT=3570;${python_environment}")
+
 # The client tests of the last release, for each language that has a module here: see released_tests.py.
 file(GLOB modules CONFIGURE_DEPENDS test_released_*.py)
 foreach(module ${modules})

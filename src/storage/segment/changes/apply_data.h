@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /** Rebuilds a segment's past data in ordinary memory by applying change records (changes.h). Sessions, locks and
  *  counters are ignored. No recovery step is needed, because each record contains every byte that its operation or
- *  transaction stores. */
+ *  transaction stores, or the update that computes them. */
 #ifndef STORAGE_SEGMENT_CHANGES_APPLY_DATA_H
 #define STORAGE_SEGMENT_CHANGES_APPLY_DATA_H
 

@@ -54,6 +54,17 @@ uint64_t segment_changes_start(struct segment *segment, bool in_sync);
  *  for another consumer that needs them. */
 void segment_changes_record_all(struct segment *segment, bool all);
 
+/** A shorter update always records its result, which costs little more than the journal's smallest block. */
+#define CHANGES_LOGGED_UPDATE_BYTES_MIN 8192u
+
+/** Says whether records may hold an update instead of its result, which every consumer must then be able to compute.
+ *  Does nothing without a change log. Thread-safe. */
+void segment_changes_allow_updates(struct segment *segment, bool allow);
+
+/** Returns the position after the last record that holds an update, or 0. It covers all records that
+ *  segment_changes_get() has returned. Thread-safe. */
+uint64_t segment_changes_updates_end(const struct segment *segment);
+
 /** Stops recording, discards the records, and wakes operations that are waiting for log space. */
 void segment_changes_stop(struct segment *segment);
 

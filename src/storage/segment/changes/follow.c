@@ -6,9 +6,11 @@
 
 #include "base/test_defects.h"
 #include "storage/segment/changes/changes.h"
+#include "storage/segment/changes/logged_update.h"
 #include "storage/segment/changes/resync.h"
 #include "storage/segment/changes/recording.h"
 #include "storage/segment/copy.h"
+#include "storage/segment/numeric/kernels.h"
 #include "storage/segment/redo.h"
 
 /* ---- validation ---- */
@@ -58,6 +60,22 @@ static bool is_valid_special_range(const struct segment *segment, const struct c
     return false;
 }
 
+/* Decodes the update in a record's first range, and sets *offset to where it starts in the segment object. */
+static bool decode_update(const struct change_record *record, struct logged_update *update, uint64_t *offset)
+{
+    *offset = record->range[0].offset & ~CHANGE_UPDATE;
+    return logged_update_decode(update, *offset, (const uint8_t *)(record->range + record->range_count),
+                                record->range[0].length);
+}
+
+static bool is_valid_update(const struct writable_sections *sections, const struct change_record *record)
+{
+    struct logged_update update;
+    uint64_t offset;
+    return decode_update(record, &update, &offset) &&
+           is_inside(offset, update.length, sections->data->offset, sections->data->bytes);
+}
+
 /* Validates a record. Returns its length, or 0 if it is malformed. */
 static uint64_t check_record(const struct segment *segment, const struct writable_sections *sections, const uint8_t *at,
                              uint64_t bytes)
@@ -77,7 +95,8 @@ static uint64_t check_record(const struct segment *segment, const struct writabl
             return 0;
         if (is_in_section(sections, range))
             __builtin_prefetch(segment->object.base + range->offset, 1); /* about to be written */
-        else if (!is_valid_special_range(segment, range))
+        else if (range->offset & CHANGE_UPDATE ? i > 0 || follow != range->length || !is_valid_update(sections, record)
+                                               : !is_valid_special_range(segment, range))
             return 0;
         capacity -= follow;
     }
@@ -100,11 +119,31 @@ static bool allocate_for_record(struct segment *segment, const struct change_rec
     return true;
 }
 
-static void store_record(struct segment *segment, const struct change_record *record)
+/* Computes the update of a valid record, from where `progress` says. With NULL, it cannot be resumed. */
+static void compute_update(struct segment *segment, const struct change_record *record,
+                           struct update_progress *progress)
+{
+    struct logged_update update;
+    uint64_t offset;
+    bool is_valid = decode_update(record, &update, &offset);
+    MC_ASSERT(is_valid);
+    uint8_t *row = segment->object.base + offset;
+    if (progress && !DEFECT(BACKUP_REPEATS_UPDATE))
+        (void)kernels_update_in_place(&update.arithmetic, row, update.length, progress);
+    else
+        kernels_update_part(&update.arithmetic, update.length, row, 0, update.length);
+}
+
+static void store_record(struct segment *segment, const struct change_record *record, struct update_progress *progress)
 {
     const uint8_t *from = (const uint8_t *)(record->range + record->range_count);
     for (uint32_t i = 0; i < record->range_count; i++) {
         uint64_t offset = record->range[i].offset & ~(CHANGE_OVERFLOW | CHANGE_ZEROS), length = record->range[i].length;
+        if (offset & CHANGE_UPDATE) {
+            compute_update(segment, record, progress);
+            from += length;
+            continue;
+        }
         if (offset & CHANGE_COMPARE) {
             struct stripe_checksum sum;
             memcpy(&sum, from, sizeof sum);
@@ -125,13 +164,19 @@ static void store_record(struct segment *segment, const struct change_record *re
     }
 }
 
+/* Returns the progress of a batch that consists of an update's record. */
+static struct update_progress *get_progress(struct backup_redo_record *follow)
+{
+    return (struct update_progress *)(void *)(follow->records + follow->bytes);
+}
+
 /* Applies all change records that are staged in the redo record, and stores their end position. Idempotent. */
 static void store_batch(struct segment *segment, struct backup_redo_record *follow)
 {
     struct layout_copy *copy = &segment->header->copy;
     for (uint64_t at = 0; at < follow->bytes;) {
         const struct change_record *record = (const void *)(follow->records + at);
-        store_record(segment, record);
+        store_record(segment, record, get_progress(follow));
         at += atomic_load_explicit(&record->bytes, memory_order_relaxed);
     }
     atomic_store(&copy->reign, follow->primary_epoch);
@@ -199,11 +244,19 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
     struct backup_redo_record *follow = (void *)redo_of(segment, 0);
     const struct writable_sections sections = find_writable_sections(segment);
     uint64_t capacity = segment->redo_stride - sizeof *follow, length;
-    for (*done = 0; *done < bytes; *done += length) {
+    bool has_update = false;
+    for (*done = 0; *done < bytes && !has_update; *done += length) {
+        const struct change_record *record = (const void *)(records + *done);
         length = check_record(segment, &sections, records + *done, bytes - *done);
-        bool valid = length > 0 && length <= capacity, fits = valid && *done + length <= capacity;
-        if (fits && allocate_for_record(segment, (const void *)(records + *done)))
+        bool is_update = length > 0 && change_record_has_update(record);
+        if (is_update && *done > 0 && !DEFECT(UPDATE_SHARES_BATCH))
+            break;
+        uint64_t space = length + (is_update ? sizeof(struct update_progress) : 0);
+        bool fits = length > 0 && *done + space <= capacity;
+        if (fits && allocate_for_record(segment, record)) {
+            has_update = is_update;
             continue;
+        }
         if (*done > 0) /* apply the preceding records first */
             break;
         if (fits)
@@ -218,6 +271,10 @@ static enum mcomp_status apply_batch(struct segment *segment, uint64_t primary_e
     follow->bytes = (uint32_t)*done;
     follow->primary_epoch = primary_epoch;
     follow->end = first + *done;
+    if (has_update) {
+        atomic_store_explicit(&get_progress(follow)->window, 0, memory_order_relaxed);
+        get_progress(follow)->exceptions = 0;
+    }
     atomic_store_explicit(&follow->valid, REDO_VALID_FOLLOWED, memory_order_release);
     store_batch(segment, follow);
     if (relays)
@@ -239,7 +296,7 @@ static enum mcomp_status apply_without_redo(struct segment *segment, uint64_t fi
                            first + at);
         if (!allocate_for_record(segment, (const void *)(records + at)))
             return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "no memory for the long record of a transaction");
-        store_record(segment, (const void *)(records + at));
+        store_record(segment, (const void *)(records + at), NULL);
         atomic_store_explicit(&copy->record, first + at + length, memory_order_relaxed);
     }
     return MCOMP_OK;
@@ -273,6 +330,16 @@ enum mcomp_status segment_apply(struct segment *segment, uint64_t primary_epoch,
     return code;
 }
 
+/* Returns true if the progress of a valid update fits into the redo record, and stays inside the update's range. */
+static bool can_resume_update(struct backup_redo_record *follow, const struct change_record *record, uint64_t capacity)
+{
+    struct logged_update update;
+    uint64_t offset;
+    return follow->bytes % 8 == 0 && follow->bytes + sizeof(struct update_progress) <= capacity &&
+           decode_update(record, &update, &offset) &&
+           kernels_can_resume(&update.arithmetic, update.length, get_progress(follow));
+}
+
 enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err)
 {
     struct backup_redo_record *follow = (void *)redo_at(segment->header, segment->object.base, 0);
@@ -283,7 +350,9 @@ enum mcomp_status backup_recover_redo(struct segment *segment, struct err *err)
     bool valid = follow->bytes <= capacity;
     for (uint64_t at = 0, length; valid && at < follow->bytes; at += length) {
         length = check_record(segment, &sections, follow->records + at, follow->bytes - at);
-        valid = length > 0 && allocate_for_record(segment, (const void *)(follow->records + at));
+        const struct change_record *record = (const void *)(follow->records + at);
+        valid = length > 0 && allocate_for_record(segment, record) &&
+                (!change_record_has_update(record) || can_resume_update(follow, record, capacity));
     }
     if (!valid)
         return err_set(

@@ -2,7 +2,8 @@
 /** Applies change records (changes.h). Private to segment/.
  *
  *  Records are first copied verbatim into a redo record, together with their end position. While the redo record is
- *  valid they may be partly applied; applying them all again completes them. */
+ *  valid they may be partly applied; applying them all again completes them. An update must not be computed twice, so
+ *  its record is alone in its batch, and is followed by a struct update_progress. */
 #ifndef STORAGE_SEGMENT_CHANGES_FOLLOW_H
 #define STORAGE_SEGMENT_CHANGES_FOLLOW_H
 

@@ -19,8 +19,15 @@ static uint64_t visit_record(const uint8_t *at, uint64_t bytes, range_visitor *v
             continue;
         if (range->length > left)
             return 0;
-        if (!(range->offset & (CHANGE_OVERFLOW | CHANGE_COMPARE)))
-            visit(arg, range, from);
+        if (range->offset & CHANGE_UPDATE) {
+            const uint64_t offset = range->offset & ~CHANGE_UPDATE;
+            struct logged_update update;
+            if (i > 0 || !logged_update_decode(&update, offset, from, range->length))
+                return 0;
+            visit(arg, &(struct change_range){offset, update.length}, NULL, &update);
+        } else if (!(range->offset & (CHANGE_OVERFLOW | CHANGE_COMPARE))) {
+            visit(arg, range, from, NULL);
+        }
         from += range->length;
         left -= range->length;
     }

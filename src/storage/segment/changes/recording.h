@@ -23,6 +23,7 @@
 struct segment;
 struct sessions;
 struct lane_body;
+struct numeric_update;
 
 /** A modified range of the segment. The data of all ranges follows the record's range array, in order. */
 struct change_range {
@@ -35,6 +36,8 @@ struct change_range {
 #define CHANGE_ZEROS (UINT64_C(1) << 62)
 /* `offset` is a stripe number and the data is a struct stripe_checksum; modifies nothing */
 #define CHANGE_COMPARE (UINT64_C(1) << 61)
+/* the data is an update of the bytes from `offset` on (logged_update.h); only in a record's first range */
+#define CHANGE_UPDATE (UINT64_C(1) << 60)
 
 /** Keyed checksum of a stripe's data and page counters. Since the key is random, different stripes collide with
  *  probability 2^-64, even for adversarial data. */
@@ -50,6 +53,11 @@ struct change_record {
 };
 _Static_assert(sizeof(struct change_record) == 8 && sizeof(struct change_range) == 16,
                "format: records go to other processes as they are");
+
+static inline bool change_record_has_update(const struct change_record *record)
+{
+    return record->range_count > 0 && record->range[0].offset & CHANGE_UPDATE;
+}
 
 /** A header field that records may modify. These fields describe the data, not the process that serves it. */
 struct change_field {
@@ -89,12 +97,14 @@ struct change_log {
     _Alignas(64) _Atomic uint64_t reserved; /* bytes reserved by operations in progress */
     _Atomic uint64_t begin;                 /* position of the oldest retained record */
     _Atomic uint64_t lap;                   /* cached multiple of ring_bytes, usually the last one before `end` */
+    _Atomic uint64_t updates_end;           /* see segment_changes_updates_end() */
     _Atomic uint32_t waiting;
     _Atomic uint32_t waiting_writers; /* number of waiters other than the resync thread */
     _Atomic enum recording_state state;
     _Atomic bool resyncing;       /* the copy is being resynced */
     _Atomic bool all;             /* record every change, even during a resync; set by segment_changes_record_all() */
     _Atomic bool writers_blocked; /* set by segment_changes_block_writers() */
+    _Atomic bool allows_updates;  /* set by segment_changes_allow_updates() */
     bool journaled;               /* stripes store the end position of their last record (journaled.h) */
     bool has_notes;               /* set by segment_notes_enable() */
     bool relays;                  /* the records come from segment_apply() (relay.h) */
@@ -188,6 +198,16 @@ static inline void recording_put_lane_if_on(struct change_log *changes, const st
     if (__builtin_expect(changes != NULL, 0))
         recording_put_lane(changes, redo, lane, lane_bytes, body);
 }
+
+/** Call this before an update in place of `length` bytes. Returns the argument `started_ns` for the next function. */
+uint64_t recording_start_update(const struct change_log *changes, uint64_t length);
+
+/** Like recording_put_lane_if_on(), after an update in place. If that is possible and much shorter, the record holds
+ * the update instead of its result. */
+void recording_put_update(struct change_log *changes, const struct redo_record *redo,
+                          const struct numeric_update *update, uint64_t started_ns, struct layout_lane *lane,
+                          const struct lane_body *body);
+
 #define RECORDING_LANE_STATE_BYTES 8u   /* size of a lane's state word */
 #define RECORDING_LANE_HEADER_BYTES 40u /* size of a lane's header, up to the body */
 

@@ -23,6 +23,7 @@ struct pair {
     const struct change_kind *kind;
     struct change_target target; /* The change in the process that is killed. */
     uint64_t journal_end;        /* End of that process's journal when it is killed. */
+    uint64_t partner_position;   /* Start of the partner's records that it is applying then. */
     bool follower_is_old;        /* The killed process first restarts as release 0.9. */
     uint8_t before[FIXTURE_BYTES], after[FIXTURE_BYTES], partner_data[FIXTURE_BYTES];
 };
@@ -316,6 +317,71 @@ static void old_record_is_finished_only_without_resync(void **state)
     kill_in_each_change(pair, check_both_paths);
 }
 
+/* ---- a kill in the middle of an update that the backup computes ---- */
+
+#define ROW_BYTES 4096u
+#define ROWS 3u
+
+/** Adds 1 to three words in each of three rows, after a write to the first row. */
+static void write_and_update(struct segment *segment, uint8_t *model)
+{
+    static const uint64_t one = 1, words[] = {ROWS, ROW_BYTES, 3, sizeof one};
+    struct axes axes;
+    assert_null(axes_parse(&axes, (const uint8_t *)words, 4, 0, sizeof one));
+    const struct numeric_update update = {UPDATE_ADD, NUMBER_INT64, NUMBER_INT64, (const uint8_t *)&one,
+                                          sizeof one, .axes = &axes};
+    const struct txn_item row = {.address = CHANGE_NEAR, .length = axes.extent, .repeats = 1, .kind = TXN_ITEM_UPDATE};
+    const struct lane_id id = txn_open(segment, 1);
+    uint8_t answer[UPDATE_ANSWER_BYTES];
+    struct segment_items items = {.items = &row, .count = 1, .answer = answer, .update = &update};
+    struct lane_view view;
+    DONE(segment_write(segment, 0, CHANGE_NEAR, 1, "w", true));
+    segment_changes_allow_updates(segment, true);
+    DONE(txn_execute(segment, 0, &id, &items, &view));
+    assert_int_equal(segment_changes_updates_end(segment), segment_changes_end(segment));
+    model[CHANGE_NEAR] = 'w';
+    for (size_t i = 0; i < (size_t)3 * ROWS; i++)
+        model[CHANGE_NEAR + i / 3 * ROW_BYTES + i % 3 * sizeof one]++;
+}
+
+static void act_apply(void *arg)
+{
+    const struct pair *pair = arg;
+    const uint8_t *records;
+    struct err err;
+    size_t bytes = segment_changes_get(pair->partner->segment, pair->partner_position, 1 << 20, &records);
+    MC_ASSERT(segment_apply(pair->tape->fixture->segment, FOLLOWER_EPOCH, pair->partner_position, records, bytes,
+                            &err) == MCOMP_OK);
+}
+
+static void killed_backup_computes_an_update_once(void **state)
+{
+    struct pair *pair = *state;
+    restart(pair, true);
+    resync(pair, FOLLOWER_EPOCH);
+    tape_sync(pair->tape);
+    pair->journal_end = pair->tape->synced;
+    pair->partner_position = segment_changes_end(pair->partner->segment);
+    pair->kind = &(const struct change_kind){.name = "logged update"};
+    write_and_update(pair->partner->segment, pair->after);
+    const struct segment *copy = pair->tape->fixture->segment;
+    stepper_forget();
+    stepper_watch(&copy->header->copy, sizeof copy->header->copy);
+    stepper_watch(copy->redo, sizeof(uint32_t));
+    for (size_t row = 0; row < ROWS; row++)
+        stepper_watch(copy->bytes + CHANGE_NEAR + row * ROW_BYTES, 3 * sizeof(uint64_t));
+    size_t count = stepper_collect(pair->tape->fixture, act_apply, pair);
+    assert_true(count > 2 * ROWS);
+    for (size_t i = 0; i < count; i++) {
+        put_back(pair, i);
+        restart(pair, true);
+        act_apply(pair);
+        restart(pair, false);
+        assert_memory(pair, pair->after, i);
+        tape_assert_replay(pair->tape);
+    }
+}
+
 /* ---- a kill in the middle of a write ---- */
 
 /** Leaves the segment closed, with a valid redo record of the last writer whose write is half stored. */
@@ -429,6 +495,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(takeover_without_resync_has_all_or_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(takeover_after_resync_has_the_partners_data, setup, teardown),
         cmocka_unit_test_setup_teardown(old_record_is_finished_only_without_resync, setup, teardown),
+        cmocka_unit_test_setup_teardown(killed_backup_computes_an_update_once, setup, teardown),
         cmocka_unit_test_setup_teardown(follower_can_be_killed_while_it_recovers, setup, teardown),
         cmocka_unit_test_setup_teardown(damaged_follower_needs_a_resync, setup, teardown),
         cmocka_unit_test_setup_teardown(record_of_an_old_follower_is_reported, setup, teardown),
