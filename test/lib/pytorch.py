@@ -8,7 +8,7 @@ import subprocess
 import sys
 
 VERSION = "2.16.0"
-PACKAGES = f"torch=={VERSION}", "lightning==2.6.6", "accelerate==1.16.0", "numpy", "protobuf", "crc32c"
+PACKAGES = f"torch=={VERSION}", "lightning==2.6.6", "accelerate==1.16.0", "numpy>=2.6", "protobuf", "crc32c"
 
 
 def restart_with_pytorch() -> None:
