@@ -432,7 +432,7 @@ func (x pbRecover_Choice) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbRecover_Choice.Descriptor instead.
 func (pbRecover_Choice) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{47, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{51, 0}
 }
 
 type pbCompareCopies_Keep int32
@@ -481,7 +481,7 @@ func (x pbCompareCopies_Keep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbCompareCopies_Keep.Descriptor instead.
 func (pbCompareCopies_Keep) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{52, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{56, 0}
 }
 
 type pbRestoreEnd_Phase int32
@@ -530,7 +530,7 @@ func (x pbRestoreEnd_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbRestoreEnd_Phase.Descriptor instead.
 func (pbRestoreEnd_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{58, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{62, 0}
 }
 
 type pbTransactionResult_Outcome int32
@@ -591,7 +591,7 @@ func (x pbTransactionResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTransactionResult_Outcome.Descriptor instead.
 func (pbTransactionResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{76, 0}
 }
 
 type pbTransactionResult_Reason int32
@@ -652,7 +652,7 @@ func (x pbTransactionResult_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTransactionResult_Reason.Descriptor instead.
 func (pbTransactionResult_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72, 1}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{76, 1}
 }
 
 type pbRowUpdate_Operation int32
@@ -740,7 +740,7 @@ func (x pbRowUpdate_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbRowUpdate_Operation.Descriptor instead.
 func (pbRowUpdate_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{74, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{78, 0}
 }
 
 type pbReduce_Operation int32
@@ -820,7 +820,7 @@ func (x pbReduce_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbReduce_Operation.Descriptor instead.
 func (pbReduce_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{75, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{79, 0}
 }
 
 type pbTableFormat_IdType int32
@@ -872,7 +872,7 @@ func (x pbTableFormat_IdType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableFormat_IdType.Descriptor instead.
 func (pbTableFormat_IdType) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148, 0}
 }
 
 type pbTableFormat_WeightType int32
@@ -924,7 +924,7 @@ func (x pbTableFormat_WeightType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableFormat_WeightType.Descriptor instead.
 func (pbTableFormat_WeightType) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144, 1}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148, 1}
 }
 
 type pbTableFormat_Optimizer int32
@@ -979,7 +979,7 @@ func (x pbTableFormat_Optimizer) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableFormat_Optimizer.Descriptor instead.
 func (pbTableFormat_Optimizer) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144, 2}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148, 2}
 }
 
 type pbTableChange_Operation int32
@@ -1040,7 +1040,7 @@ func (x pbTableChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use pbTableChange_Operation.Descriptor instead.
 func (pbTableChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{150, 0}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{154, 0}
 }
 
 type pbRequest struct {
@@ -1065,6 +1065,7 @@ type pbRequest struct {
 	//	*pbRequest_NewRegionEpoch
 	//	*pbRequest_CompareCopies
 	//	*pbRequest_Reclaim
+	//	*pbRequest_Restore
 	//	*pbRequest_OpenSession
 	//	*pbRequest_CloseSession
 	//	*pbRequest_Execute
@@ -1309,6 +1310,15 @@ func (x *pbRequest) GetReclaim() *pbReclaim {
 	if x != nil {
 		if x, ok := x.Op.(*pbRequest_Reclaim); ok {
 			return x.Reclaim
+		}
+	}
+	return nil
+}
+
+func (x *pbRequest) GetRestore() *pbRestore {
+	if x != nil {
+		if x, ok := x.Op.(*pbRequest_Restore); ok {
+			return x.Restore
 		}
 	}
 	return nil
@@ -1837,6 +1847,10 @@ type pbRequest_Reclaim struct {
 	Reclaim *pbReclaim `protobuf:"bytes,85,opt,name=reclaim,proto3,oneof"`
 }
 
+type pbRequest_Restore struct {
+	Restore *pbRestore `protobuf:"bytes,96,opt,name=restore,proto3,oneof"`
+}
+
 type pbRequest_OpenSession struct {
 	OpenSession *pbOpenSession `protobuf:"bytes,24,opt,name=open_session,json=openSession,proto3,oneof"`
 }
@@ -2073,6 +2087,8 @@ func (*pbRequest_CompareCopies) ispbRequest_Op() {}
 
 func (*pbRequest_Reclaim) ispbRequest_Op() {}
 
+func (*pbRequest_Restore) ispbRequest_Op() {}
+
 func (*pbRequest_OpenSession) ispbRequest_Op() {}
 
 func (*pbRequest_CloseSession) ispbRequest_Op() {}
@@ -2198,6 +2214,7 @@ type pbResponse struct {
 	//	*pbResponse_NewRegionEpoch
 	//	*pbResponse_CompareCopies
 	//	*pbResponse_Reclaim
+	//	*pbResponse_Restore
 	//	*pbResponse_OpenSession
 	//	*pbResponse_CloseSession
 	//	*pbResponse_Transaction
@@ -2438,6 +2455,15 @@ func (x *pbResponse) GetReclaim() *pbReclaimResult {
 	if x != nil {
 		if x, ok := x.Result.(*pbResponse_Reclaim); ok {
 			return x.Reclaim
+		}
+	}
+	return nil
+}
+
+func (x *pbResponse) GetRestore() *pbRestoreResult {
+	if x != nil {
+		if x, ok := x.Result.(*pbResponse_Restore); ok {
+			return x.Restore
 		}
 	}
 	return nil
@@ -2868,6 +2894,10 @@ type pbResponse_Reclaim struct {
 	Reclaim *pbReclaimResult `protobuf:"bytes,85,opt,name=reclaim,proto3,oneof"`
 }
 
+type pbResponse_Restore struct {
+	Restore *pbRestoreResult `protobuf:"bytes,96,opt,name=restore,proto3,oneof"`
+}
+
 type pbResponse_OpenSession struct {
 	OpenSession *pbOpenSessionResult `protobuf:"bytes,24,opt,name=open_session,json=openSession,proto3,oneof"`
 }
@@ -3057,6 +3087,8 @@ func (*pbResponse_NewRegionEpoch) ispbResponse_Result() {}
 func (*pbResponse_CompareCopies) ispbResponse_Result() {}
 
 func (*pbResponse_Reclaim) ispbResponse_Result() {}
+
+func (*pbResponse_Restore) ispbResponse_Result() {}
 
 func (*pbResponse_OpenSession) ispbResponse_Result() {}
 
@@ -4629,6 +4661,320 @@ func (x *pbQuotaResult) GetWarnings() []string {
 	return nil
 }
 
+// Has the directory's node restore a snapshot that the nodes have, as a job. Send `prepare`, and then `run` until the result is `done`. Both may be repeated,
+// and are answered even while the nodes refuse other requests. A job that has started continues without its client.
+type pbRestore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prepare       *pbRestoreSpec         `protobuf:"bytes,1,opt,name=prepare,proto3" json:"prepare,omitempty"` // checks the rights, and returns a new job, which does nothing yet. Only one of the two fields
+	Run           uint64                 `protobuf:"fixed64,2,opt,name=run,proto3" json:"run,omitempty"`       // starts this job unless it has started, and waits a moment for it. NOT_FOUND: the job was lost, and its outcome is unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *pbRestore) Reset() {
+	*x = pbRestore{}
+	mi := &file_mcomp_mcomp_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbRestore) ProtoMessage() {}
+
+func (x *pbRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_mcomp_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbRestore.ProtoReflect.Descriptor instead.
+func (*pbRestore) Descriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *pbRestore) GetPrepare() *pbRestoreSpec {
+	if x != nil {
+		return x.Prepare
+	}
+	return nil
+}
+
+func (x *pbRestore) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+type pbRestoreSpec struct {
+	state            protoimpl.MessageState   `protogen:"open.v1"`
+	Snapshot         string                   `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`                                                             // the name of a file, a label, "newest", or "@" and nanoseconds since 1970
+	Tables           []*pbRestoreTable        `protobuf:"bytes,2,rep,name=tables,proto3" json:"tables,omitempty"`                                                                 // up to 64, with distinct targets. Each is switched at one instant, one after another
+	WholeGrid        bool                     `protobuf:"varint,3,opt,name=whole_grid,json=wholeGrid,proto3" json:"whole_grid,omitempty"`                                         // replace all data. Required if there are no tables, and not allowed with any
+	WeightType       pbTableFormat_WeightType `protobuf:"varint,4,opt,name=weight_type,json=weightType,proto3,enum=mcomp.v1.TableFormat_WeightType" json:"weight_type,omitempty"` // if set, the targets get this type and no optimizer
+	Renames          bool                     `protobuf:"varint,5,opt,name=renames,proto3" json:"renames,omitempty"`                                                              // without `snapshot`: the sources are tables of the running grid, which give up their names
+	RequestTimeoutMs uint32                   `protobuf:"varint,6,opt,name=request_timeout_ms,json=requestTimeoutMs,proto3" json:"request_timeout_ms,omitempty"`                  // for each request that the job makes, at most 10 minutes; 0 = 10 s
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *pbRestoreSpec) Reset() {
+	*x = pbRestoreSpec{}
+	mi := &file_mcomp_mcomp_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbRestoreSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbRestoreSpec) ProtoMessage() {}
+
+func (x *pbRestoreSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_mcomp_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbRestoreSpec.ProtoReflect.Descriptor instead.
+func (*pbRestoreSpec) Descriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *pbRestoreSpec) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *pbRestoreSpec) GetTables() []*pbRestoreTable {
+	if x != nil {
+		return x.Tables
+	}
+	return nil
+}
+
+func (x *pbRestoreSpec) GetWholeGrid() bool {
+	if x != nil {
+		return x.WholeGrid
+	}
+	return false
+}
+
+func (x *pbRestoreSpec) GetWeightType() pbTableFormat_WeightType {
+	if x != nil {
+		return x.WeightType
+	}
+	return pbTableFormat_WEIGHT_TYPE_UNSPECIFIED
+}
+
+func (x *pbRestoreSpec) GetRenames() bool {
+	if x != nil {
+		return x.Renames
+	}
+	return false
+}
+
+func (x *pbRestoreSpec) GetRequestTimeoutMs() uint32 {
+	if x != nil {
+		return x.RequestTimeoutMs
+	}
+	return 0
+}
+
+type pbRestoreTable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *pbRestoreTable) Reset() {
+	*x = pbRestoreTable{}
+	mi := &file_mcomp_mcomp_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbRestoreTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbRestoreTable) ProtoMessage() {}
+
+func (x *pbRestoreTable) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_mcomp_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbRestoreTable.ProtoReflect.Descriptor instead.
+func (*pbRestoreTable) Descriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *pbRestoreTable) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *pbRestoreTable) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+type pbRestoreResult struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Job                uint64                 `protobuf:"fixed64,1,opt,name=job,proto3" json:"job,omitempty"`
+	Done               bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`                                                          // the other fields are set
+	Status             pbStatus               `protobuf:"varint,3,opt,name=status,proto3,enum=mcomp.v1.Status" json:"status,omitempty"`                                 // the job's outcome
+	Message            string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                                                     // describes its error, or is a warning
+	Changed            bool                   `protobuf:"varint,5,opt,name=changed,proto3" json:"changed,omitempty"`                                                    // the job may have changed data, even if it has failed
+	File               string                 `protobuf:"bytes,6,opt,name=file,proto3" json:"file,omitempty"`                                                           // the snapshot's name
+	CutUtcNs           uint64                 `protobuf:"varint,7,opt,name=cut_utc_ns,json=cutUtcNs,proto3" json:"cut_utc_ns,omitempty"`                                // the instant that it shows
+	Rows               []uint64               `protobuf:"varint,8,rep,packed,name=rows,proto3" json:"rows,omitempty"`                                                   // for each table that was switched; 0 with `renames`
+	StoredBytes        uint64                 `protobuf:"varint,9,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                         // of the whole grid: bytes sent to the nodes
+	ZeroedBytes        uint64                 `protobuf:"varint,10,opt,name=zeroed_bytes,json=zeroedBytes,proto3" json:"zeroed_bytes,omitempty"`                        // and bytes that they zeroed
+	FinishedEarlierRun bool                   `protobuf:"varint,11,opt,name=finished_earlier_run,json=finishedEarlierRun,proto3" json:"finished_earlier_run,omitempty"` // an interrupted restore had transferred all data, and this one only resumed service
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *pbRestoreResult) Reset() {
+	*x = pbRestoreResult{}
+	mi := &file_mcomp_mcomp_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *pbRestoreResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*pbRestoreResult) ProtoMessage() {}
+
+func (x *pbRestoreResult) ProtoReflect() protoreflect.Message {
+	mi := &file_mcomp_mcomp_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use pbRestoreResult.ProtoReflect.Descriptor instead.
+func (*pbRestoreResult) Descriptor() ([]byte, []int) {
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *pbRestoreResult) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *pbRestoreResult) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *pbRestoreResult) GetStatus() pbStatus {
+	if x != nil {
+		return x.Status
+	}
+	return pbStatus_STATUS_UNSPECIFIED
+}
+
+func (x *pbRestoreResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *pbRestoreResult) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *pbRestoreResult) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *pbRestoreResult) GetCutUtcNs() uint64 {
+	if x != nil {
+		return x.CutUtcNs
+	}
+	return 0
+}
+
+func (x *pbRestoreResult) GetRows() []uint64 {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *pbRestoreResult) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *pbRestoreResult) GetZeroedBytes() uint64 {
+	if x != nil {
+		return x.ZeroedBytes
+	}
+	return 0
+}
+
+func (x *pbRestoreResult) GetFinishedEarlierRun() bool {
+	if x != nil {
+		return x.FinishedEarlierRun
+	}
+	return false
+}
+
 // Fetches the directory entries from which a node derives rights by name. For nodes; with `cached`, also for whoever may restore.
 type pbListRegions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4644,7 +4990,7 @@ type pbListRegions struct {
 
 func (x *pbListRegions) Reset() {
 	*x = pbListRegions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[22]
+	mi := &file_mcomp_mcomp_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4656,7 +5002,7 @@ func (x *pbListRegions) String() string {
 func (*pbListRegions) ProtoMessage() {}
 
 func (x *pbListRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[22]
+	mi := &file_mcomp_mcomp_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4669,7 +5015,7 @@ func (x *pbListRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListRegions.ProtoReflect.Descriptor instead.
 func (*pbListRegions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{22}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *pbListRegions) GetNode() uint32 {
@@ -4725,7 +5071,7 @@ type pbListedRegion struct {
 
 func (x *pbListedRegion) Reset() {
 	*x = pbListedRegion{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[23]
+	mi := &file_mcomp_mcomp_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4737,7 +5083,7 @@ func (x *pbListedRegion) String() string {
 func (*pbListedRegion) ProtoMessage() {}
 
 func (x *pbListedRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[23]
+	mi := &file_mcomp_mcomp_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4750,7 +5096,7 @@ func (x *pbListedRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListedRegion.ProtoReflect.Descriptor instead.
 func (*pbListedRegion) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{23}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *pbListedRegion) GetSlot() uint32 {
@@ -4788,7 +5134,7 @@ type pbListRegionsResult struct {
 
 func (x *pbListRegionsResult) Reset() {
 	*x = pbListRegionsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[24]
+	mi := &file_mcomp_mcomp_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +5146,7 @@ func (x *pbListRegionsResult) String() string {
 func (*pbListRegionsResult) ProtoMessage() {}
 
 func (x *pbListRegionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[24]
+	mi := &file_mcomp_mcomp_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +5159,7 @@ func (x *pbListRegionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListRegionsResult.ProtoReflect.Descriptor instead.
 func (*pbListRegionsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{24}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *pbListRegionsResult) GetVersion() uint64 {
@@ -4869,7 +5215,7 @@ type pbRead struct {
 
 func (x *pbRead) Reset() {
 	*x = pbRead{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[25]
+	mi := &file_mcomp_mcomp_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4881,7 +5227,7 @@ func (x *pbRead) String() string {
 func (*pbRead) ProtoMessage() {}
 
 func (x *pbRead) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[25]
+	mi := &file_mcomp_mcomp_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4894,7 +5240,7 @@ func (x *pbRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRead.ProtoReflect.Descriptor instead.
 func (*pbRead) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{25}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *pbRead) GetAddress() uint64 {
@@ -4920,7 +5266,7 @@ type pbReadResult struct {
 
 func (x *pbReadResult) Reset() {
 	*x = pbReadResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[26]
+	mi := &file_mcomp_mcomp_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4932,7 +5278,7 @@ func (x *pbReadResult) String() string {
 func (*pbReadResult) ProtoMessage() {}
 
 func (x *pbReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[26]
+	mi := &file_mcomp_mcomp_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4945,7 +5291,7 @@ func (x *pbReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReadResult.ProtoReflect.Descriptor instead.
 func (*pbReadResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{26}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *pbReadResult) GetData() []byte {
@@ -4967,7 +5313,7 @@ type pbWrite struct {
 
 func (x *pbWrite) Reset() {
 	*x = pbWrite{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[27]
+	mi := &file_mcomp_mcomp_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4979,7 +5325,7 @@ func (x *pbWrite) String() string {
 func (*pbWrite) ProtoMessage() {}
 
 func (x *pbWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[27]
+	mi := &file_mcomp_mcomp_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4992,7 +5338,7 @@ func (x *pbWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWrite.ProtoReflect.Descriptor instead.
 func (*pbWrite) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{27}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *pbWrite) GetAddress() uint64 {
@@ -5017,7 +5363,7 @@ type pbWriteResult struct {
 
 func (x *pbWriteResult) Reset() {
 	*x = pbWriteResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[28]
+	mi := &file_mcomp_mcomp_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5029,7 +5375,7 @@ func (x *pbWriteResult) String() string {
 func (*pbWriteResult) ProtoMessage() {}
 
 func (x *pbWriteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[28]
+	mi := &file_mcomp_mcomp_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5042,7 +5388,7 @@ func (x *pbWriteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWriteResult.ProtoReflect.Descriptor instead.
 func (*pbWriteResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{28}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{32}
 }
 
 // A Write whose data is in the connection's shared buffer. It is treated and answered like a Write. The data must not change until the response has arrived.
@@ -5058,7 +5404,7 @@ type pbWriteShared struct {
 
 func (x *pbWriteShared) Reset() {
 	*x = pbWriteShared{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[29]
+	mi := &file_mcomp_mcomp_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5070,7 +5416,7 @@ func (x *pbWriteShared) String() string {
 func (*pbWriteShared) ProtoMessage() {}
 
 func (x *pbWriteShared) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[29]
+	mi := &file_mcomp_mcomp_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5083,7 +5429,7 @@ func (x *pbWriteShared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWriteShared.ProtoReflect.Descriptor instead.
 func (*pbWriteShared) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{29}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *pbWriteShared) GetAddress() uint64 {
@@ -5125,7 +5471,7 @@ type pbFetchAdd struct {
 
 func (x *pbFetchAdd) Reset() {
 	*x = pbFetchAdd{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[30]
+	mi := &file_mcomp_mcomp_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5137,7 +5483,7 @@ func (x *pbFetchAdd) String() string {
 func (*pbFetchAdd) ProtoMessage() {}
 
 func (x *pbFetchAdd) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[30]
+	mi := &file_mcomp_mcomp_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5150,7 +5496,7 @@ func (x *pbFetchAdd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbFetchAdd.ProtoReflect.Descriptor instead.
 func (*pbFetchAdd) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{30}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *pbFetchAdd) GetAddress() uint64 {
@@ -5176,7 +5522,7 @@ type pbFetchAddResult struct {
 
 func (x *pbFetchAddResult) Reset() {
 	*x = pbFetchAddResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[31]
+	mi := &file_mcomp_mcomp_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5188,7 +5534,7 @@ func (x *pbFetchAddResult) String() string {
 func (*pbFetchAddResult) ProtoMessage() {}
 
 func (x *pbFetchAddResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[31]
+	mi := &file_mcomp_mcomp_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5201,7 +5547,7 @@ func (x *pbFetchAddResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbFetchAddResult.ProtoReflect.Descriptor instead.
 func (*pbFetchAddResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{31}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *pbFetchAddResult) GetBefore() uint64 {
@@ -5223,7 +5569,7 @@ type pbCompareAndSwap struct {
 
 func (x *pbCompareAndSwap) Reset() {
 	*x = pbCompareAndSwap{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[32]
+	mi := &file_mcomp_mcomp_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5235,7 +5581,7 @@ func (x *pbCompareAndSwap) String() string {
 func (*pbCompareAndSwap) ProtoMessage() {}
 
 func (x *pbCompareAndSwap) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[32]
+	mi := &file_mcomp_mcomp_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5248,7 +5594,7 @@ func (x *pbCompareAndSwap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCompareAndSwap.ProtoReflect.Descriptor instead.
 func (*pbCompareAndSwap) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{32}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *pbCompareAndSwap) GetAddress() uint64 {
@@ -5282,7 +5628,7 @@ type pbCompareAndSwapResult struct {
 
 func (x *pbCompareAndSwapResult) Reset() {
 	*x = pbCompareAndSwapResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[33]
+	mi := &file_mcomp_mcomp_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5640,7 @@ func (x *pbCompareAndSwapResult) String() string {
 func (*pbCompareAndSwapResult) ProtoMessage() {}
 
 func (x *pbCompareAndSwapResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[33]
+	mi := &file_mcomp_mcomp_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5653,7 @@ func (x *pbCompareAndSwapResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCompareAndSwapResult.ProtoReflect.Descriptor instead.
 func (*pbCompareAndSwapResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{33}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *pbCompareAndSwapResult) GetSwapped() bool {
@@ -5336,7 +5682,7 @@ type pbMulti struct {
 
 func (x *pbMulti) Reset() {
 	*x = pbMulti{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[34]
+	mi := &file_mcomp_mcomp_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5348,7 +5694,7 @@ func (x *pbMulti) String() string {
 func (*pbMulti) ProtoMessage() {}
 
 func (x *pbMulti) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[34]
+	mi := &file_mcomp_mcomp_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5361,7 +5707,7 @@ func (x *pbMulti) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMulti.ProtoReflect.Descriptor instead.
 func (*pbMulti) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{34}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *pbMulti) GetReads() []*pbRead {
@@ -5387,7 +5733,7 @@ type pbMultiResult struct {
 
 func (x *pbMultiResult) Reset() {
 	*x = pbMultiResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[35]
+	mi := &file_mcomp_mcomp_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5745,7 @@ func (x *pbMultiResult) String() string {
 func (*pbMultiResult) ProtoMessage() {}
 
 func (x *pbMultiResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[35]
+	mi := &file_mcomp_mcomp_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5758,7 @@ func (x *pbMultiResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMultiResult.ProtoReflect.Descriptor instead.
 func (*pbMultiResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{35}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *pbMultiResult) GetData() [][]byte {
@@ -5434,7 +5780,7 @@ type pbRows struct {
 
 func (x *pbRows) Reset() {
 	*x = pbRows{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[36]
+	mi := &file_mcomp_mcomp_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5446,7 +5792,7 @@ func (x *pbRows) String() string {
 func (*pbRows) ProtoMessage() {}
 
 func (x *pbRows) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[36]
+	mi := &file_mcomp_mcomp_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5459,7 +5805,7 @@ func (x *pbRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRows.ProtoReflect.Descriptor instead.
 func (*pbRows) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{36}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *pbRows) GetLength() uint64 {
@@ -5496,7 +5842,7 @@ type pbStatusQuery struct {
 
 func (x *pbStatusQuery) Reset() {
 	*x = pbStatusQuery{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[37]
+	mi := &file_mcomp_mcomp_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5508,7 +5854,7 @@ func (x *pbStatusQuery) String() string {
 func (*pbStatusQuery) ProtoMessage() {}
 
 func (x *pbStatusQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[37]
+	mi := &file_mcomp_mcomp_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5521,7 +5867,7 @@ func (x *pbStatusQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStatusQuery.ProtoReflect.Descriptor instead.
 func (*pbStatusQuery) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{37}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *pbStatusQuery) GetSnapshotAddresses() bool {
@@ -5570,7 +5916,7 @@ type pbReclaim struct {
 
 func (x *pbReclaim) Reset() {
 	*x = pbReclaim{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[38]
+	mi := &file_mcomp_mcomp_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5582,7 +5928,7 @@ func (x *pbReclaim) String() string {
 func (*pbReclaim) ProtoMessage() {}
 
 func (x *pbReclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[38]
+	mi := &file_mcomp_mcomp_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5595,7 +5941,7 @@ func (x *pbReclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReclaim.ProtoReflect.Descriptor instead.
 func (*pbReclaim) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{38}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *pbReclaim) GetTicket() uint64 {
@@ -5670,7 +6016,7 @@ type pbReclaimResult struct {
 
 func (x *pbReclaimResult) Reset() {
 	*x = pbReclaimResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[39]
+	mi := &file_mcomp_mcomp_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5682,7 +6028,7 @@ func (x *pbReclaimResult) String() string {
 func (*pbReclaimResult) ProtoMessage() {}
 
 func (x *pbReclaimResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[39]
+	mi := &file_mcomp_mcomp_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5695,7 +6041,7 @@ func (x *pbReclaimResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReclaimResult.ProtoReflect.Descriptor instead.
 func (*pbReclaimResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{39}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *pbReclaimResult) GetTicket() uint64 {
@@ -5715,7 +6061,7 @@ type pbClientsQuery struct {
 
 func (x *pbClientsQuery) Reset() {
 	*x = pbClientsQuery{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[40]
+	mi := &file_mcomp_mcomp_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +6073,7 @@ func (x *pbClientsQuery) String() string {
 func (*pbClientsQuery) ProtoMessage() {}
 
 func (x *pbClientsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[40]
+	mi := &file_mcomp_mcomp_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +6086,7 @@ func (x *pbClientsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbClientsQuery.ProtoReflect.Descriptor instead.
 func (*pbClientsQuery) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{40}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *pbClientsQuery) GetAfter() uint64 {
@@ -5760,7 +6106,7 @@ type pbClientsResult struct {
 
 func (x *pbClientsResult) Reset() {
 	*x = pbClientsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[41]
+	mi := &file_mcomp_mcomp_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5772,7 +6118,7 @@ func (x *pbClientsResult) String() string {
 func (*pbClientsResult) ProtoMessage() {}
 
 func (x *pbClientsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[41]
+	mi := &file_mcomp_mcomp_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5785,7 +6131,7 @@ func (x *pbClientsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbClientsResult.ProtoReflect.Descriptor instead.
 func (*pbClientsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{41}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *pbClientsResult) GetClients() []*pbConnectedClient {
@@ -5823,7 +6169,7 @@ type pbConnectedClient struct {
 
 func (x *pbConnectedClient) Reset() {
 	*x = pbConnectedClient{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[42]
+	mi := &file_mcomp_mcomp_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5835,7 +6181,7 @@ func (x *pbConnectedClient) String() string {
 func (*pbConnectedClient) ProtoMessage() {}
 
 func (x *pbConnectedClient) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[42]
+	mi := &file_mcomp_mcomp_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5848,7 +6194,7 @@ func (x *pbConnectedClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbConnectedClient.ProtoReflect.Descriptor instead.
 func (*pbConnectedClient) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{42}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *pbConnectedClient) GetConnection() uint64 {
@@ -5956,7 +6302,7 @@ type pbTraffic struct {
 
 func (x *pbTraffic) Reset() {
 	*x = pbTraffic{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[43]
+	mi := &file_mcomp_mcomp_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5968,7 +6314,7 @@ func (x *pbTraffic) String() string {
 func (*pbTraffic) ProtoMessage() {}
 
 func (x *pbTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[43]
+	mi := &file_mcomp_mcomp_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5981,7 +6327,7 @@ func (x *pbTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTraffic.ProtoReflect.Descriptor instead.
 func (*pbTraffic) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{43}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *pbTraffic) GetReads() uint64 {
@@ -6030,7 +6376,7 @@ type pbEndClients struct {
 
 func (x *pbEndClients) Reset() {
 	*x = pbEndClients{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[44]
+	mi := &file_mcomp_mcomp_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6388,7 @@ func (x *pbEndClients) String() string {
 func (*pbEndClients) ProtoMessage() {}
 
 func (x *pbEndClients) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[44]
+	mi := &file_mcomp_mcomp_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6401,7 @@ func (x *pbEndClients) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbEndClients.ProtoReflect.Descriptor instead.
 func (*pbEndClients) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{44}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *pbEndClients) GetUser() string {
@@ -6081,7 +6427,7 @@ type pbEndClientsResult struct {
 
 func (x *pbEndClientsResult) Reset() {
 	*x = pbEndClientsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[45]
+	mi := &file_mcomp_mcomp_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6093,7 +6439,7 @@ func (x *pbEndClientsResult) String() string {
 func (*pbEndClientsResult) ProtoMessage() {}
 
 func (x *pbEndClientsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[45]
+	mi := &file_mcomp_mcomp_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6106,7 +6452,7 @@ func (x *pbEndClientsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbEndClientsResult.ProtoReflect.Descriptor instead.
 func (*pbEndClientsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{45}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *pbEndClientsResult) GetEnded() uint32 {
@@ -6127,7 +6473,7 @@ type pbWrongNode struct {
 
 func (x *pbWrongNode) Reset() {
 	*x = pbWrongNode{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[46]
+	mi := &file_mcomp_mcomp_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6139,7 +6485,7 @@ func (x *pbWrongNode) String() string {
 func (*pbWrongNode) ProtoMessage() {}
 
 func (x *pbWrongNode) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[46]
+	mi := &file_mcomp_mcomp_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6152,7 +6498,7 @@ func (x *pbWrongNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWrongNode.ProtoReflect.Descriptor instead.
 func (*pbWrongNode) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{46}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *pbWrongNode) GetNode() uint32 {
@@ -6194,7 +6540,7 @@ type pbRecover struct {
 
 func (x *pbRecover) Reset() {
 	*x = pbRecover{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[47]
+	mi := &file_mcomp_mcomp_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6206,7 +6552,7 @@ func (x *pbRecover) String() string {
 func (*pbRecover) ProtoMessage() {}
 
 func (x *pbRecover) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[47]
+	mi := &file_mcomp_mcomp_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6219,7 +6565,7 @@ func (x *pbRecover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRecover.ProtoReflect.Descriptor instead.
 func (*pbRecover) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{47}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *pbRecover) GetChoice() pbRecover_Choice {
@@ -6289,7 +6635,7 @@ type pbJournalMark struct {
 
 func (x *pbJournalMark) Reset() {
 	*x = pbJournalMark{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[48]
+	mi := &file_mcomp_mcomp_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6647,7 @@ func (x *pbJournalMark) String() string {
 func (*pbJournalMark) ProtoMessage() {}
 
 func (x *pbJournalMark) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[48]
+	mi := &file_mcomp_mcomp_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6660,7 @@ func (x *pbJournalMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJournalMark.ProtoReflect.Descriptor instead.
 func (*pbJournalMark) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{48}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *pbJournalMark) GetFirstNs() uint64 {
@@ -6383,7 +6729,7 @@ type pbRecoverResult struct {
 
 func (x *pbRecoverResult) Reset() {
 	*x = pbRecoverResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[49]
+	mi := &file_mcomp_mcomp_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +6741,7 @@ func (x *pbRecoverResult) String() string {
 func (*pbRecoverResult) ProtoMessage() {}
 
 func (x *pbRecoverResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[49]
+	mi := &file_mcomp_mcomp_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +6754,7 @@ func (x *pbRecoverResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRecoverResult.ProtoReflect.Descriptor instead.
 func (*pbRecoverResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{49}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *pbRecoverResult) GetLostNs() uint64 {
@@ -6652,7 +6998,7 @@ type pbEndCopies struct {
 
 func (x *pbEndCopies) Reset() {
 	*x = pbEndCopies{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[50]
+	mi := &file_mcomp_mcomp_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +7010,7 @@ func (x *pbEndCopies) String() string {
 func (*pbEndCopies) ProtoMessage() {}
 
 func (x *pbEndCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[50]
+	mi := &file_mcomp_mcomp_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +7023,7 @@ func (x *pbEndCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbEndCopies.ProtoReflect.Descriptor instead.
 func (*pbEndCopies) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{50}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{54}
 }
 
 type pbEndCopiesResult struct {
@@ -6690,7 +7036,7 @@ type pbEndCopiesResult struct {
 
 func (x *pbEndCopiesResult) Reset() {
 	*x = pbEndCopiesResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[51]
+	mi := &file_mcomp_mcomp_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +7048,7 @@ func (x *pbEndCopiesResult) String() string {
 func (*pbEndCopiesResult) ProtoMessage() {}
 
 func (x *pbEndCopiesResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[51]
+	mi := &file_mcomp_mcomp_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +7061,7 @@ func (x *pbEndCopiesResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbEndCopiesResult.ProtoReflect.Descriptor instead.
 func (*pbEndCopiesResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{51}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *pbEndCopiesResult) GetDone() bool {
@@ -6744,7 +7090,7 @@ type pbCompareCopies struct {
 
 func (x *pbCompareCopies) Reset() {
 	*x = pbCompareCopies{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[52]
+	mi := &file_mcomp_mcomp_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6756,7 +7102,7 @@ func (x *pbCompareCopies) String() string {
 func (*pbCompareCopies) ProtoMessage() {}
 
 func (x *pbCompareCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[52]
+	mi := &file_mcomp_mcomp_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6769,7 +7115,7 @@ func (x *pbCompareCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCompareCopies.ProtoReflect.Descriptor instead.
 func (*pbCompareCopies) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{52}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *pbCompareCopies) GetTicket() uint64 {
@@ -6796,7 +7142,7 @@ type pbCompareCopiesResult struct {
 
 func (x *pbCompareCopiesResult) Reset() {
 	*x = pbCompareCopiesResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[53]
+	mi := &file_mcomp_mcomp_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6808,7 +7154,7 @@ func (x *pbCompareCopiesResult) String() string {
 func (*pbCompareCopiesResult) ProtoMessage() {}
 
 func (x *pbCompareCopiesResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[53]
+	mi := &file_mcomp_mcomp_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6821,7 +7167,7 @@ func (x *pbCompareCopiesResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCompareCopiesResult.ProtoReflect.Descriptor instead.
 func (*pbCompareCopiesResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{53}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *pbCompareCopiesResult) GetTicket() uint64 {
@@ -6853,7 +7199,7 @@ type pbRestoreBegin struct {
 
 func (x *pbRestoreBegin) Reset() {
 	*x = pbRestoreBegin{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[54]
+	mi := &file_mcomp_mcomp_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6865,7 +7211,7 @@ func (x *pbRestoreBegin) String() string {
 func (*pbRestoreBegin) ProtoMessage() {}
 
 func (x *pbRestoreBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[54]
+	mi := &file_mcomp_mcomp_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6878,7 +7224,7 @@ func (x *pbRestoreBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreBegin.ProtoReflect.Descriptor instead.
 func (*pbRestoreBegin) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{54}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *pbRestoreBegin) GetRestoreId() uint64 {
@@ -6917,7 +7263,7 @@ type pbRestoreBeginResult struct {
 
 func (x *pbRestoreBeginResult) Reset() {
 	*x = pbRestoreBeginResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[55]
+	mi := &file_mcomp_mcomp_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6929,7 +7275,7 @@ func (x *pbRestoreBeginResult) String() string {
 func (*pbRestoreBeginResult) ProtoMessage() {}
 
 func (x *pbRestoreBeginResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[55]
+	mi := &file_mcomp_mcomp_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6942,7 +7288,7 @@ func (x *pbRestoreBeginResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreBeginResult.ProtoReflect.Descriptor instead.
 func (*pbRestoreBeginResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{55}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{59}
 }
 
 // Store data at [address, address+size of data) and zeros behind it. The range lies on one node; address, size of data and zeros are multiples
@@ -6960,7 +7306,7 @@ type pbRestoreData struct {
 
 func (x *pbRestoreData) Reset() {
 	*x = pbRestoreData{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[56]
+	mi := &file_mcomp_mcomp_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6972,7 +7318,7 @@ func (x *pbRestoreData) String() string {
 func (*pbRestoreData) ProtoMessage() {}
 
 func (x *pbRestoreData) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[56]
+	mi := &file_mcomp_mcomp_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6985,7 +7331,7 @@ func (x *pbRestoreData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreData.ProtoReflect.Descriptor instead.
 func (*pbRestoreData) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{56}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *pbRestoreData) GetRestoreId() uint64 {
@@ -7031,7 +7377,7 @@ type pbRestoreDataResult struct {
 
 func (x *pbRestoreDataResult) Reset() {
 	*x = pbRestoreDataResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[57]
+	mi := &file_mcomp_mcomp_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7043,7 +7389,7 @@ func (x *pbRestoreDataResult) String() string {
 func (*pbRestoreDataResult) ProtoMessage() {}
 
 func (x *pbRestoreDataResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[57]
+	mi := &file_mcomp_mcomp_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7056,7 +7402,7 @@ func (x *pbRestoreDataResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreDataResult.ProtoReflect.Descriptor instead.
 func (*pbRestoreDataResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{57}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{61}
 }
 
 type pbRestoreEnd struct {
@@ -7069,7 +7415,7 @@ type pbRestoreEnd struct {
 
 func (x *pbRestoreEnd) Reset() {
 	*x = pbRestoreEnd{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[58]
+	mi := &file_mcomp_mcomp_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7081,7 +7427,7 @@ func (x *pbRestoreEnd) String() string {
 func (*pbRestoreEnd) ProtoMessage() {}
 
 func (x *pbRestoreEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[58]
+	mi := &file_mcomp_mcomp_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7094,7 +7440,7 @@ func (x *pbRestoreEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreEnd.ProtoReflect.Descriptor instead.
 func (*pbRestoreEnd) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{58}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *pbRestoreEnd) GetRestoreId() uint64 {
@@ -7119,7 +7465,7 @@ type pbRestoreEndResult struct {
 
 func (x *pbRestoreEndResult) Reset() {
 	*x = pbRestoreEndResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[59]
+	mi := &file_mcomp_mcomp_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7131,7 +7477,7 @@ func (x *pbRestoreEndResult) String() string {
 func (*pbRestoreEndResult) ProtoMessage() {}
 
 func (x *pbRestoreEndResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[59]
+	mi := &file_mcomp_mcomp_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7144,7 +7490,7 @@ func (x *pbRestoreEndResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRestoreEndResult.ProtoReflect.Descriptor instead.
 func (*pbRestoreEndResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{59}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{63}
 }
 
 // A client's room for transactions at one node. Opened again by the same client it is the same session, as long as the node remembers it.
@@ -7158,7 +7504,7 @@ type pbOpenSession struct {
 
 func (x *pbOpenSession) Reset() {
 	*x = pbOpenSession{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[60]
+	mi := &file_mcomp_mcomp_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7170,7 +7516,7 @@ func (x *pbOpenSession) String() string {
 func (*pbOpenSession) ProtoMessage() {}
 
 func (x *pbOpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[60]
+	mi := &file_mcomp_mcomp_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7183,7 +7529,7 @@ func (x *pbOpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenSession.ProtoReflect.Descriptor instead.
 func (*pbOpenSession) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{60}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *pbOpenSession) GetClient() []byte {
@@ -7204,7 +7550,7 @@ type pbOpenSessionResult struct {
 
 func (x *pbOpenSessionResult) Reset() {
 	*x = pbOpenSessionResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[61]
+	mi := &file_mcomp_mcomp_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7216,7 +7562,7 @@ func (x *pbOpenSessionResult) String() string {
 func (*pbOpenSessionResult) ProtoMessage() {}
 
 func (x *pbOpenSessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[61]
+	mi := &file_mcomp_mcomp_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7229,7 +7575,7 @@ func (x *pbOpenSessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenSessionResult.ProtoReflect.Descriptor instead.
 func (*pbOpenSessionResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{61}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *pbOpenSessionResult) GetSession() uint32 {
@@ -7265,7 +7611,7 @@ type pbCloseSession struct {
 
 func (x *pbCloseSession) Reset() {
 	*x = pbCloseSession{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[62]
+	mi := &file_mcomp_mcomp_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7277,7 +7623,7 @@ func (x *pbCloseSession) String() string {
 func (*pbCloseSession) ProtoMessage() {}
 
 func (x *pbCloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[62]
+	mi := &file_mcomp_mcomp_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7290,7 +7636,7 @@ func (x *pbCloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCloseSession.ProtoReflect.Descriptor instead.
 func (*pbCloseSession) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{62}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *pbCloseSession) GetSession() uint32 {
@@ -7315,7 +7661,7 @@ type pbCloseSessionResult struct {
 
 func (x *pbCloseSessionResult) Reset() {
 	*x = pbCloseSessionResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[63]
+	mi := &file_mcomp_mcomp_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7327,7 +7673,7 @@ func (x *pbCloseSessionResult) String() string {
 func (*pbCloseSessionResult) ProtoMessage() {}
 
 func (x *pbCloseSessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[63]
+	mi := &file_mcomp_mcomp_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7340,7 +7686,7 @@ func (x *pbCloseSessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCloseSessionResult.ProtoReflect.Descriptor instead.
 func (*pbCloseSessionResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{63}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{67}
 }
 
 // A transaction at one node.
@@ -7356,7 +7702,7 @@ type pbTransactionId struct {
 
 func (x *pbTransactionId) Reset() {
 	*x = pbTransactionId{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[64]
+	mi := &file_mcomp_mcomp_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7368,7 +7714,7 @@ func (x *pbTransactionId) String() string {
 func (*pbTransactionId) ProtoMessage() {}
 
 func (x *pbTransactionId) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[64]
+	mi := &file_mcomp_mcomp_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7381,7 +7727,7 @@ func (x *pbTransactionId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTransactionId.ProtoReflect.Descriptor instead.
 func (*pbTransactionId) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{64}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *pbTransactionId) GetSession() uint32 {
@@ -7422,7 +7768,7 @@ type pbParticipant struct {
 
 func (x *pbParticipant) Reset() {
 	*x = pbParticipant{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[65]
+	mi := &file_mcomp_mcomp_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7434,7 +7780,7 @@ func (x *pbParticipant) String() string {
 func (*pbParticipant) ProtoMessage() {}
 
 func (x *pbParticipant) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[65]
+	mi := &file_mcomp_mcomp_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7447,7 +7793,7 @@ func (x *pbParticipant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbParticipant.ProtoReflect.Descriptor instead.
 func (*pbParticipant) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{65}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *pbParticipant) GetNode() uint32 {
@@ -7474,7 +7820,7 @@ type pbCompare struct {
 
 func (x *pbCompare) Reset() {
 	*x = pbCompare{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[66]
+	mi := &file_mcomp_mcomp_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7486,7 +7832,7 @@ func (x *pbCompare) String() string {
 func (*pbCompare) ProtoMessage() {}
 
 func (x *pbCompare) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[66]
+	mi := &file_mcomp_mcomp_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7499,7 +7845,7 @@ func (x *pbCompare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbCompare.ProtoReflect.Descriptor instead.
 func (*pbCompare) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{66}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *pbCompare) GetAddress() uint64 {
@@ -7533,7 +7879,7 @@ type pbItems struct {
 
 func (x *pbItems) Reset() {
 	*x = pbItems{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[67]
+	mi := &file_mcomp_mcomp_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7545,7 +7891,7 @@ func (x *pbItems) String() string {
 func (*pbItems) ProtoMessage() {}
 
 func (x *pbItems) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[67]
+	mi := &file_mcomp_mcomp_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7558,7 +7904,7 @@ func (x *pbItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbItems.ProtoReflect.Descriptor instead.
 func (*pbItems) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{67}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *pbItems) GetCompares() []*pbCompare {
@@ -7608,7 +7954,7 @@ type pbExecute struct {
 
 func (x *pbExecute) Reset() {
 	*x = pbExecute{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[68]
+	mi := &file_mcomp_mcomp_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7620,7 +7966,7 @@ func (x *pbExecute) String() string {
 func (*pbExecute) ProtoMessage() {}
 
 func (x *pbExecute) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[68]
+	mi := &file_mcomp_mcomp_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7633,7 +7979,7 @@ func (x *pbExecute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbExecute.ProtoReflect.Descriptor instead.
 func (*pbExecute) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{68}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *pbExecute) GetId() *pbTransactionId {
@@ -7669,7 +8015,7 @@ type pbPrepare struct {
 
 func (x *pbPrepare) Reset() {
 	*x = pbPrepare{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[69]
+	mi := &file_mcomp_mcomp_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7681,7 +8027,7 @@ func (x *pbPrepare) String() string {
 func (*pbPrepare) ProtoMessage() {}
 
 func (x *pbPrepare) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[69]
+	mi := &file_mcomp_mcomp_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7694,7 +8040,7 @@ func (x *pbPrepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPrepare.ProtoReflect.Descriptor instead.
 func (*pbPrepare) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{69}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *pbPrepare) GetId() *pbTransactionId {
@@ -7732,7 +8078,7 @@ type pbDecide struct {
 
 func (x *pbDecide) Reset() {
 	*x = pbDecide{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[70]
+	mi := &file_mcomp_mcomp_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7744,7 +8090,7 @@ func (x *pbDecide) String() string {
 func (*pbDecide) ProtoMessage() {}
 
 func (x *pbDecide) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[70]
+	mi := &file_mcomp_mcomp_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7757,7 +8103,7 @@ func (x *pbDecide) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDecide.ProtoReflect.Descriptor instead.
 func (*pbDecide) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{70}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *pbDecide) GetId() *pbTransactionId {
@@ -7807,7 +8153,7 @@ type pbResolve struct {
 
 func (x *pbResolve) Reset() {
 	*x = pbResolve{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[71]
+	mi := &file_mcomp_mcomp_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7819,7 +8165,7 @@ func (x *pbResolve) String() string {
 func (*pbResolve) ProtoMessage() {}
 
 func (x *pbResolve) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[71]
+	mi := &file_mcomp_mcomp_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7832,7 +8178,7 @@ func (x *pbResolve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbResolve.ProtoReflect.Descriptor instead.
 func (*pbResolve) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{71}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *pbResolve) GetId() *pbTransactionId {
@@ -7877,7 +8223,7 @@ type pbTransactionResult struct {
 
 func (x *pbTransactionResult) Reset() {
 	*x = pbTransactionResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[72]
+	mi := &file_mcomp_mcomp_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7889,7 +8235,7 @@ func (x *pbTransactionResult) String() string {
 func (*pbTransactionResult) ProtoMessage() {}
 
 func (x *pbTransactionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[72]
+	mi := &file_mcomp_mcomp_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7902,7 +8248,7 @@ func (x *pbTransactionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTransactionResult.ProtoReflect.Descriptor instead.
 func (*pbTransactionResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{72}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *pbTransactionResult) GetOutcome() pbTransactionResult_Outcome {
@@ -7980,7 +8326,7 @@ type pbUpdate struct {
 
 func (x *pbUpdate) Reset() {
 	*x = pbUpdate{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[73]
+	mi := &file_mcomp_mcomp_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7992,7 +8338,7 @@ func (x *pbUpdate) String() string {
 func (*pbUpdate) ProtoMessage() {}
 
 func (x *pbUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[73]
+	mi := &file_mcomp_mcomp_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8005,7 +8351,7 @@ func (x *pbUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbUpdate.ProtoReflect.Descriptor instead.
 func (*pbUpdate) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{73}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *pbUpdate) GetId() *pbTransactionId {
@@ -8043,7 +8389,7 @@ type pbRowUpdate struct {
 
 func (x *pbRowUpdate) Reset() {
 	*x = pbRowUpdate{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[74]
+	mi := &file_mcomp_mcomp_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8055,7 +8401,7 @@ func (x *pbRowUpdate) String() string {
 func (*pbRowUpdate) ProtoMessage() {}
 
 func (x *pbRowUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[74]
+	mi := &file_mcomp_mcomp_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8068,7 +8414,7 @@ func (x *pbRowUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRowUpdate.ProtoReflect.Descriptor instead.
 func (*pbRowUpdate) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{74}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *pbRowUpdate) GetOperation() pbRowUpdate_Operation {
@@ -8154,7 +8500,7 @@ type pbReduce struct {
 
 func (x *pbReduce) Reset() {
 	*x = pbReduce{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[75]
+	mi := &file_mcomp_mcomp_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8166,7 +8512,7 @@ func (x *pbReduce) String() string {
 func (*pbReduce) ProtoMessage() {}
 
 func (x *pbReduce) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[75]
+	mi := &file_mcomp_mcomp_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8179,7 +8525,7 @@ func (x *pbReduce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReduce.ProtoReflect.Descriptor instead.
 func (*pbReduce) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{75}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *pbReduce) GetOperation() pbReduce_Operation {
@@ -8244,7 +8590,7 @@ type pbReduceResult struct {
 
 func (x *pbReduceResult) Reset() {
 	*x = pbReduceResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[76]
+	mi := &file_mcomp_mcomp_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8256,7 +8602,7 @@ func (x *pbReduceResult) String() string {
 func (*pbReduceResult) ProtoMessage() {}
 
 func (x *pbReduceResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[76]
+	mi := &file_mcomp_mcomp_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8269,7 +8615,7 @@ func (x *pbReduceResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReduceResult.ProtoReflect.Descriptor instead.
 func (*pbReduceResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{76}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *pbReduceResult) GetValue() uint64 {
@@ -8302,7 +8648,7 @@ type pbListTransactions struct {
 
 func (x *pbListTransactions) Reset() {
 	*x = pbListTransactions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[77]
+	mi := &file_mcomp_mcomp_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8314,7 +8660,7 @@ func (x *pbListTransactions) String() string {
 func (*pbListTransactions) ProtoMessage() {}
 
 func (x *pbListTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[77]
+	mi := &file_mcomp_mcomp_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8327,7 +8673,7 @@ func (x *pbListTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListTransactions.ProtoReflect.Descriptor instead.
 func (*pbListTransactions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{77}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{81}
 }
 
 type pbPreparedTransaction struct {
@@ -8341,7 +8687,7 @@ type pbPreparedTransaction struct {
 
 func (x *pbPreparedTransaction) Reset() {
 	*x = pbPreparedTransaction{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[78]
+	mi := &file_mcomp_mcomp_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8353,7 +8699,7 @@ func (x *pbPreparedTransaction) String() string {
 func (*pbPreparedTransaction) ProtoMessage() {}
 
 func (x *pbPreparedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[78]
+	mi := &file_mcomp_mcomp_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8366,7 +8712,7 @@ func (x *pbPreparedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPreparedTransaction.ProtoReflect.Descriptor instead.
 func (*pbPreparedTransaction) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{78}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *pbPreparedTransaction) GetId() *pbTransactionId {
@@ -8400,7 +8746,7 @@ type pbListTransactionsResult struct {
 
 func (x *pbListTransactionsResult) Reset() {
 	*x = pbListTransactionsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[79]
+	mi := &file_mcomp_mcomp_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8412,7 +8758,7 @@ func (x *pbListTransactionsResult) String() string {
 func (*pbListTransactionsResult) ProtoMessage() {}
 
 func (x *pbListTransactionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[79]
+	mi := &file_mcomp_mcomp_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8425,7 +8771,7 @@ func (x *pbListTransactionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbListTransactionsResult.ProtoReflect.Descriptor instead.
 func (*pbListTransactionsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{79}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *pbListTransactionsResult) GetTransactions() []*pbPreparedTransaction {
@@ -8455,7 +8801,7 @@ type pbMapQuery struct {
 
 func (x *pbMapQuery) Reset() {
 	*x = pbMapQuery{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[80]
+	mi := &file_mcomp_mcomp_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8467,7 +8813,7 @@ func (x *pbMapQuery) String() string {
 func (*pbMapQuery) ProtoMessage() {}
 
 func (x *pbMapQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[80]
+	mi := &file_mcomp_mcomp_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8480,7 +8826,7 @@ func (x *pbMapQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMapQuery.ProtoReflect.Descriptor instead.
 func (*pbMapQuery) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{80}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *pbMapQuery) GetAddress() uint64 {
@@ -8525,7 +8871,7 @@ type pbMapResult struct {
 
 func (x *pbMapResult) Reset() {
 	*x = pbMapResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[81]
+	mi := &file_mcomp_mcomp_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8537,7 +8883,7 @@ func (x *pbMapResult) String() string {
 func (*pbMapResult) ProtoMessage() {}
 
 func (x *pbMapResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[81]
+	mi := &file_mcomp_mcomp_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8550,7 +8896,7 @@ func (x *pbMapResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMapResult.ProtoReflect.Descriptor instead.
 func (*pbMapResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{81}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *pbMapResult) GetWrites() []uint64 {
@@ -8604,7 +8950,7 @@ type pbWatch struct {
 
 func (x *pbWatch) Reset() {
 	*x = pbWatch{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[82]
+	mi := &file_mcomp_mcomp_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8616,7 +8962,7 @@ func (x *pbWatch) String() string {
 func (*pbWatch) ProtoMessage() {}
 
 func (x *pbWatch) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[82]
+	mi := &file_mcomp_mcomp_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8629,7 +8975,7 @@ func (x *pbWatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWatch.ProtoReflect.Descriptor instead.
 func (*pbWatch) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{82}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *pbWatch) GetAddress() uint64 {
@@ -8677,7 +9023,7 @@ type pbWatchResult struct {
 
 func (x *pbWatchResult) Reset() {
 	*x = pbWatchResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[83]
+	mi := &file_mcomp_mcomp_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8689,7 +9035,7 @@ func (x *pbWatchResult) String() string {
 func (*pbWatchResult) ProtoMessage() {}
 
 func (x *pbWatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[83]
+	mi := &file_mcomp_mcomp_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8702,7 +9048,7 @@ func (x *pbWatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWatchResult.ProtoReflect.Descriptor instead.
 func (*pbWatchResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{83}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *pbWatchResult) GetPages() []*pbWatchedPage {
@@ -8730,7 +9076,7 @@ type pbWatchedPage struct {
 
 func (x *pbWatchedPage) Reset() {
 	*x = pbWatchedPage{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[84]
+	mi := &file_mcomp_mcomp_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8742,7 +9088,7 @@ func (x *pbWatchedPage) String() string {
 func (*pbWatchedPage) ProtoMessage() {}
 
 func (x *pbWatchedPage) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[84]
+	mi := &file_mcomp_mcomp_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8755,7 +9101,7 @@ func (x *pbWatchedPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWatchedPage.ProtoReflect.Descriptor instead.
 func (*pbWatchedPage) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{84}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *pbWatchedPage) GetIndex() uint32 {
@@ -8788,7 +9134,7 @@ type pbStatsQuery struct {
 
 func (x *pbStatsQuery) Reset() {
 	*x = pbStatsQuery{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[85]
+	mi := &file_mcomp_mcomp_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8800,7 +9146,7 @@ func (x *pbStatsQuery) String() string {
 func (*pbStatsQuery) ProtoMessage() {}
 
 func (x *pbStatsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[85]
+	mi := &file_mcomp_mcomp_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8813,7 +9159,7 @@ func (x *pbStatsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStatsQuery.ProtoReflect.Descriptor instead.
 func (*pbStatsQuery) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{85}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{89}
 }
 
 type pbStatsResult struct {
@@ -8825,7 +9171,7 @@ type pbStatsResult struct {
 
 func (x *pbStatsResult) Reset() {
 	*x = pbStatsResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[86]
+	mi := &file_mcomp_mcomp_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8837,7 +9183,7 @@ func (x *pbStatsResult) String() string {
 func (*pbStatsResult) ProtoMessage() {}
 
 func (x *pbStatsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[86]
+	mi := &file_mcomp_mcomp_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8850,7 +9196,7 @@ func (x *pbStatsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStatsResult.ProtoReflect.Descriptor instead.
 func (*pbStatsResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{86}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *pbStatsResult) GetOperations() []*pbOperationStats {
@@ -8877,7 +9223,7 @@ type pbOperationStats struct {
 
 func (x *pbOperationStats) Reset() {
 	*x = pbOperationStats{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[87]
+	mi := &file_mcomp_mcomp_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8889,7 +9235,7 @@ func (x *pbOperationStats) String() string {
 func (*pbOperationStats) ProtoMessage() {}
 
 func (x *pbOperationStats) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[87]
+	mi := &file_mcomp_mcomp_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8902,7 +9248,7 @@ func (x *pbOperationStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOperationStats.ProtoReflect.Descriptor instead.
 func (*pbOperationStats) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{87}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *pbOperationStats) GetOperation() string {
@@ -8951,7 +9297,7 @@ type pbDiagnose struct {
 
 func (x *pbDiagnose) Reset() {
 	*x = pbDiagnose{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[88]
+	mi := &file_mcomp_mcomp_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8963,7 +9309,7 @@ func (x *pbDiagnose) String() string {
 func (*pbDiagnose) ProtoMessage() {}
 
 func (x *pbDiagnose) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[88]
+	mi := &file_mcomp_mcomp_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8976,7 +9322,7 @@ func (x *pbDiagnose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDiagnose.ProtoReflect.Descriptor instead.
 func (*pbDiagnose) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{88}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *pbDiagnose) GetPeers() []uint32 {
@@ -9010,7 +9356,7 @@ type pbDiagnoseResult struct {
 
 func (x *pbDiagnoseResult) Reset() {
 	*x = pbDiagnoseResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[89]
+	mi := &file_mcomp_mcomp_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9022,7 +9368,7 @@ func (x *pbDiagnoseResult) String() string {
 func (*pbDiagnoseResult) ProtoMessage() {}
 
 func (x *pbDiagnoseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[89]
+	mi := &file_mcomp_mcomp_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9035,7 +9381,7 @@ func (x *pbDiagnoseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDiagnoseResult.ProtoReflect.Descriptor instead.
 func (*pbDiagnoseResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{89}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *pbDiagnoseResult) GetConfigHash() uint32 {
@@ -9112,7 +9458,7 @@ type pbPeerState struct {
 
 func (x *pbPeerState) Reset() {
 	*x = pbPeerState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[90]
+	mi := &file_mcomp_mcomp_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9124,7 +9470,7 @@ func (x *pbPeerState) String() string {
 func (*pbPeerState) ProtoMessage() {}
 
 func (x *pbPeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[90]
+	mi := &file_mcomp_mcomp_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9137,7 +9483,7 @@ func (x *pbPeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPeerState.ProtoReflect.Descriptor instead.
 func (*pbPeerState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{90}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *pbPeerState) GetNode() uint32 {
@@ -9182,7 +9528,7 @@ type pbTake struct {
 
 func (x *pbTake) Reset() {
 	*x = pbTake{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[91]
+	mi := &file_mcomp_mcomp_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9194,7 +9540,7 @@ func (x *pbTake) String() string {
 func (*pbTake) ProtoMessage() {}
 
 func (x *pbTake) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[91]
+	mi := &file_mcomp_mcomp_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9207,7 +9553,7 @@ func (x *pbTake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTake.ProtoReflect.Descriptor instead.
 func (*pbTake) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{91}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *pbTake) GetAddress() uint64 {
@@ -9315,7 +9661,7 @@ type pbTakeResult struct {
 
 func (x *pbTakeResult) Reset() {
 	*x = pbTakeResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[92]
+	mi := &file_mcomp_mcomp_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9327,7 +9673,7 @@ func (x *pbTakeResult) String() string {
 func (*pbTakeResult) ProtoMessage() {}
 
 func (x *pbTakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[92]
+	mi := &file_mcomp_mcomp_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9340,7 +9686,7 @@ func (x *pbTakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTakeResult.ProtoReflect.Descriptor instead.
 func (*pbTakeResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{92}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *pbTakeResult) GetTaken() bool {
@@ -9399,7 +9745,7 @@ type pbRelease struct {
 
 func (x *pbRelease) Reset() {
 	*x = pbRelease{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[93]
+	mi := &file_mcomp_mcomp_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9411,7 +9757,7 @@ func (x *pbRelease) String() string {
 func (*pbRelease) ProtoMessage() {}
 
 func (x *pbRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[93]
+	mi := &file_mcomp_mcomp_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9424,7 +9770,7 @@ func (x *pbRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbRelease.ProtoReflect.Descriptor instead.
 func (*pbRelease) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{93}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *pbRelease) GetAddress() uint64 {
@@ -9471,7 +9817,7 @@ type pbReleaseResult struct {
 
 func (x *pbReleaseResult) Reset() {
 	*x = pbReleaseResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[94]
+	mi := &file_mcomp_mcomp_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9483,7 +9829,7 @@ func (x *pbReleaseResult) String() string {
 func (*pbReleaseResult) ProtoMessage() {}
 
 func (x *pbReleaseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[94]
+	mi := &file_mcomp_mcomp_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9496,7 +9842,7 @@ func (x *pbReleaseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbReleaseResult.ProtoReflect.Descriptor instead.
 func (*pbReleaseResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{94}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *pbReleaseResult) GetHeld() bool {
@@ -9517,7 +9863,7 @@ type pbKeepOwner struct {
 
 func (x *pbKeepOwner) Reset() {
 	*x = pbKeepOwner{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[95]
+	mi := &file_mcomp_mcomp_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9529,7 +9875,7 @@ func (x *pbKeepOwner) String() string {
 func (*pbKeepOwner) ProtoMessage() {}
 
 func (x *pbKeepOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[95]
+	mi := &file_mcomp_mcomp_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9542,7 +9888,7 @@ func (x *pbKeepOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbKeepOwner.ProtoReflect.Descriptor instead.
 func (*pbKeepOwner) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{95}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *pbKeepOwner) GetOwner() []byte {
@@ -9569,7 +9915,7 @@ type pbKeepOwnerResult struct {
 
 func (x *pbKeepOwnerResult) Reset() {
 	*x = pbKeepOwnerResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[96]
+	mi := &file_mcomp_mcomp_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9581,7 +9927,7 @@ func (x *pbKeepOwnerResult) String() string {
 func (*pbKeepOwnerResult) ProtoMessage() {}
 
 func (x *pbKeepOwnerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[96]
+	mi := &file_mcomp_mcomp_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9594,7 +9940,7 @@ func (x *pbKeepOwnerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbKeepOwnerResult.ProtoReflect.Descriptor instead.
 func (*pbKeepOwnerResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{96}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *pbKeepOwnerResult) GetKnown() bool {
@@ -9626,7 +9972,7 @@ type pbHolders struct {
 
 func (x *pbHolders) Reset() {
 	*x = pbHolders{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[97]
+	mi := &file_mcomp_mcomp_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9638,7 +9984,7 @@ func (x *pbHolders) String() string {
 func (*pbHolders) ProtoMessage() {}
 
 func (x *pbHolders) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[97]
+	mi := &file_mcomp_mcomp_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9651,7 +9997,7 @@ func (x *pbHolders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbHolders.ProtoReflect.Descriptor instead.
 func (*pbHolders) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{97}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *pbHolders) GetAddress() uint64 {
@@ -9712,7 +10058,7 @@ type pbHoldersResult struct {
 
 func (x *pbHoldersResult) Reset() {
 	*x = pbHoldersResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[98]
+	mi := &file_mcomp_mcomp_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9724,7 +10070,7 @@ func (x *pbHoldersResult) String() string {
 func (*pbHoldersResult) ProtoMessage() {}
 
 func (x *pbHoldersResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[98]
+	mi := &file_mcomp_mcomp_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9737,7 +10083,7 @@ func (x *pbHoldersResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbHoldersResult.ProtoReflect.Descriptor instead.
 func (*pbHoldersResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{98}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *pbHoldersResult) GetVersion() uint64 {
@@ -9807,7 +10153,7 @@ type pbWaiter struct {
 
 func (x *pbWaiter) Reset() {
 	*x = pbWaiter{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[99]
+	mi := &file_mcomp_mcomp_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9819,7 +10165,7 @@ func (x *pbWaiter) String() string {
 func (*pbWaiter) ProtoMessage() {}
 
 func (x *pbWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[99]
+	mi := &file_mcomp_mcomp_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9832,7 +10178,7 @@ func (x *pbWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbWaiter.ProtoReflect.Descriptor instead.
 func (*pbWaiter) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{99}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *pbWaiter) GetName() string {
@@ -9868,7 +10214,7 @@ type pbHolder struct {
 
 func (x *pbHolder) Reset() {
 	*x = pbHolder{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[100]
+	mi := &file_mcomp_mcomp_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9880,7 +10226,7 @@ func (x *pbHolder) String() string {
 func (*pbHolder) ProtoMessage() {}
 
 func (x *pbHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[100]
+	mi := &file_mcomp_mcomp_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9893,7 +10239,7 @@ func (x *pbHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbHolder.ProtoReflect.Descriptor instead.
 func (*pbHolder) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{100}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *pbHolder) GetName() string {
@@ -9937,7 +10283,7 @@ type pbPart struct {
 
 func (x *pbPart) Reset() {
 	*x = pbPart{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[101]
+	mi := &file_mcomp_mcomp_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9949,7 +10295,7 @@ func (x *pbPart) String() string {
 func (*pbPart) ProtoMessage() {}
 
 func (x *pbPart) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[101]
+	mi := &file_mcomp_mcomp_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9962,7 +10308,7 @@ func (x *pbPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbPart.ProtoReflect.Descriptor instead.
 func (*pbPart) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{101}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *pbPart) GetAddress() uint64 {
@@ -10004,7 +10350,7 @@ type pbValue struct {
 
 func (x *pbValue) Reset() {
 	*x = pbValue{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[102]
+	mi := &file_mcomp_mcomp_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10016,7 +10362,7 @@ func (x *pbValue) String() string {
 func (*pbValue) ProtoMessage() {}
 
 func (x *pbValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[102]
+	mi := &file_mcomp_mcomp_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10029,7 +10375,7 @@ func (x *pbValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbValue.ProtoReflect.Descriptor instead.
 func (*pbValue) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{102}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *pbValue) GetValue() ispbValue_Value {
@@ -10158,7 +10504,7 @@ type pbOpenPart struct {
 
 func (x *pbOpenPart) Reset() {
 	*x = pbOpenPart{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[103]
+	mi := &file_mcomp_mcomp_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10170,7 +10516,7 @@ func (x *pbOpenPart) String() string {
 func (*pbOpenPart) ProtoMessage() {}
 
 func (x *pbOpenPart) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[103]
+	mi := &file_mcomp_mcomp_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10183,7 +10529,7 @@ func (x *pbOpenPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenPart.ProtoReflect.Descriptor instead.
 func (*pbOpenPart) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{103}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *pbOpenPart) GetPart() *pbPart {
@@ -10276,7 +10622,7 @@ type pbMaintenance struct {
 
 func (x *pbMaintenance) Reset() {
 	*x = pbMaintenance{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[104]
+	mi := &file_mcomp_mcomp_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10288,7 +10634,7 @@ func (x *pbMaintenance) String() string {
 func (*pbMaintenance) ProtoMessage() {}
 
 func (x *pbMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[104]
+	mi := &file_mcomp_mcomp_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10301,7 +10647,7 @@ func (x *pbMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMaintenance.ProtoReflect.Descriptor instead.
 func (*pbMaintenance) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{104}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *pbMaintenance) GetUnpin() bool {
@@ -10348,7 +10694,7 @@ type pbMaintenanceResult struct {
 
 func (x *pbMaintenanceResult) Reset() {
 	*x = pbMaintenanceResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[105]
+	mi := &file_mcomp_mcomp_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10360,7 +10706,7 @@ func (x *pbMaintenanceResult) String() string {
 func (*pbMaintenanceResult) ProtoMessage() {}
 
 func (x *pbMaintenanceResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[105]
+	mi := &file_mcomp_mcomp_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10373,7 +10719,7 @@ func (x *pbMaintenanceResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbMaintenanceResult.ProtoReflect.Descriptor instead.
 func (*pbMaintenanceResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{105}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *pbMaintenanceResult) GetNextBlock() uint32 {
@@ -10398,7 +10744,7 @@ type pbDictOptions struct {
 
 func (x *pbDictOptions) Reset() {
 	*x = pbDictOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[106]
+	mi := &file_mcomp_mcomp_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10410,7 +10756,7 @@ func (x *pbDictOptions) String() string {
 func (*pbDictOptions) ProtoMessage() {}
 
 func (x *pbDictOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[106]
+	mi := &file_mcomp_mcomp_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10423,7 +10769,7 @@ func (x *pbDictOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictOptions.ProtoReflect.Descriptor instead.
 func (*pbDictOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{106}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *pbDictOptions) GetCache() bool {
@@ -10463,7 +10809,7 @@ type pbJobOptions struct {
 
 func (x *pbJobOptions) Reset() {
 	*x = pbJobOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[107]
+	mi := &file_mcomp_mcomp_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10475,7 +10821,7 @@ func (x *pbJobOptions) String() string {
 func (*pbJobOptions) ProtoMessage() {}
 
 func (x *pbJobOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[107]
+	mi := &file_mcomp_mcomp_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10488,7 +10834,7 @@ func (x *pbJobOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobOptions.ProtoReflect.Descriptor instead.
 func (*pbJobOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{107}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *pbJobOptions) GetAttempts() uint32 {
@@ -10506,7 +10852,7 @@ type pbLogOptions struct {
 
 func (x *pbLogOptions) Reset() {
 	*x = pbLogOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[108]
+	mi := &file_mcomp_mcomp_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10518,7 +10864,7 @@ func (x *pbLogOptions) String() string {
 func (*pbLogOptions) ProtoMessage() {}
 
 func (x *pbLogOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[108]
+	mi := &file_mcomp_mcomp_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10531,7 +10877,7 @@ func (x *pbLogOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogOptions.ProtoReflect.Descriptor instead.
 func (*pbLogOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{108}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{112}
 }
 
 type pbOpenPartResult struct {
@@ -10551,7 +10897,7 @@ type pbOpenPartResult struct {
 
 func (x *pbOpenPartResult) Reset() {
 	*x = pbOpenPartResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[109]
+	mi := &file_mcomp_mcomp_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10563,7 +10909,7 @@ func (x *pbOpenPartResult) String() string {
 func (*pbOpenPartResult) ProtoMessage() {}
 
 func (x *pbOpenPartResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[109]
+	mi := &file_mcomp_mcomp_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10576,7 +10922,7 @@ func (x *pbOpenPartResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbOpenPartResult.ProtoReflect.Descriptor instead.
 func (*pbOpenPartResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{109}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *pbOpenPartResult) GetId() uint64 {
@@ -10649,7 +10995,7 @@ type pbDictState struct {
 
 func (x *pbDictState) Reset() {
 	*x = pbDictState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[110]
+	mi := &file_mcomp_mcomp_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10661,7 +11007,7 @@ func (x *pbDictState) String() string {
 func (*pbDictState) ProtoMessage() {}
 
 func (x *pbDictState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[110]
+	mi := &file_mcomp_mcomp_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10674,7 +11020,7 @@ func (x *pbDictState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictState.ProtoReflect.Descriptor instead.
 func (*pbDictState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{110}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *pbDictState) GetOptions() *pbDictOptions {
@@ -10726,7 +11072,7 @@ type pbJobState struct {
 
 func (x *pbJobState) Reset() {
 	*x = pbJobState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[111]
+	mi := &file_mcomp_mcomp_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10738,7 +11084,7 @@ func (x *pbJobState) String() string {
 func (*pbJobState) ProtoMessage() {}
 
 func (x *pbJobState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[111]
+	mi := &file_mcomp_mcomp_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10751,7 +11097,7 @@ func (x *pbJobState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobState.ProtoReflect.Descriptor instead.
 func (*pbJobState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{111}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *pbJobState) GetOptions() *pbJobOptions {
@@ -10803,7 +11149,7 @@ type pbLogState struct {
 
 func (x *pbLogState) Reset() {
 	*x = pbLogState{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[112]
+	mi := &file_mcomp_mcomp_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10815,7 +11161,7 @@ func (x *pbLogState) String() string {
 func (*pbLogState) ProtoMessage() {}
 
 func (x *pbLogState) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[112]
+	mi := &file_mcomp_mcomp_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10828,7 +11174,7 @@ func (x *pbLogState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogState.ProtoReflect.Descriptor instead.
 func (*pbLogState) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{112}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *pbLogState) GetFirst() uint64 {
@@ -10898,7 +11244,7 @@ type pbStep struct {
 
 func (x *pbStep) Reset() {
 	*x = pbStep{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[113]
+	mi := &file_mcomp_mcomp_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10910,7 +11256,7 @@ func (x *pbStep) String() string {
 func (*pbStep) ProtoMessage() {}
 
 func (x *pbStep) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[113]
+	mi := &file_mcomp_mcomp_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10923,7 +11269,7 @@ func (x *pbStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStep.ProtoReflect.Descriptor instead.
 func (*pbStep) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{113}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *pbStep) GetPart() *pbPart {
@@ -11247,7 +11593,7 @@ type pbDictPut struct {
 
 func (x *pbDictPut) Reset() {
 	*x = pbDictPut{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[114]
+	mi := &file_mcomp_mcomp_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11259,7 +11605,7 @@ func (x *pbDictPut) String() string {
 func (*pbDictPut) ProtoMessage() {}
 
 func (x *pbDictPut) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[114]
+	mi := &file_mcomp_mcomp_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11272,7 +11618,7 @@ func (x *pbDictPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictPut.ProtoReflect.Descriptor instead.
 func (*pbDictPut) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{114}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *pbDictPut) GetKey() []byte {
@@ -11372,7 +11718,7 @@ type pbDictRemove struct {
 
 func (x *pbDictRemove) Reset() {
 	*x = pbDictRemove{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[115]
+	mi := &file_mcomp_mcomp_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11384,7 +11730,7 @@ func (x *pbDictRemove) String() string {
 func (*pbDictRemove) ProtoMessage() {}
 
 func (x *pbDictRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[115]
+	mi := &file_mcomp_mcomp_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11397,7 +11743,7 @@ func (x *pbDictRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictRemove.ProtoReflect.Descriptor instead.
 func (*pbDictRemove) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{115}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *pbDictRemove) GetKey() []byte {
@@ -11437,7 +11783,7 @@ type pbDictAdd struct {
 
 func (x *pbDictAdd) Reset() {
 	*x = pbDictAdd{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[116]
+	mi := &file_mcomp_mcomp_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11449,7 +11795,7 @@ func (x *pbDictAdd) String() string {
 func (*pbDictAdd) ProtoMessage() {}
 
 func (x *pbDictAdd) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[116]
+	mi := &file_mcomp_mcomp_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11462,7 +11808,7 @@ func (x *pbDictAdd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictAdd.ProtoReflect.Descriptor instead.
 func (*pbDictAdd) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{116}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *pbDictAdd) GetKey() []byte {
@@ -11533,7 +11879,7 @@ type pbDictAllow struct {
 
 func (x *pbDictAllow) Reset() {
 	*x = pbDictAllow{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[117]
+	mi := &file_mcomp_mcomp_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11545,7 +11891,7 @@ func (x *pbDictAllow) String() string {
 func (*pbDictAllow) ProtoMessage() {}
 
 func (x *pbDictAllow) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[117]
+	mi := &file_mcomp_mcomp_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11558,7 +11904,7 @@ func (x *pbDictAllow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictAllow.ProtoReflect.Descriptor instead.
 func (*pbDictAllow) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{117}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *pbDictAllow) GetKey() []byte {
@@ -11599,7 +11945,7 @@ type pbDictRenew struct {
 
 func (x *pbDictRenew) Reset() {
 	*x = pbDictRenew{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[118]
+	mi := &file_mcomp_mcomp_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11611,7 +11957,7 @@ func (x *pbDictRenew) String() string {
 func (*pbDictRenew) ProtoMessage() {}
 
 func (x *pbDictRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[118]
+	mi := &file_mcomp_mcomp_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11624,7 +11970,7 @@ func (x *pbDictRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictRenew.ProtoReflect.Descriptor instead.
 func (*pbDictRenew) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{118}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *pbDictRenew) GetKey() []byte {
@@ -11651,7 +11997,7 @@ type pbDictCheck struct {
 
 func (x *pbDictCheck) Reset() {
 	*x = pbDictCheck{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[119]
+	mi := &file_mcomp_mcomp_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11663,7 +12009,7 @@ func (x *pbDictCheck) String() string {
 func (*pbDictCheck) ProtoMessage() {}
 
 func (x *pbDictCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[119]
+	mi := &file_mcomp_mcomp_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11676,7 +12022,7 @@ func (x *pbDictCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictCheck.ProtoReflect.Descriptor instead.
 func (*pbDictCheck) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{119}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *pbDictCheck) GetKey() []byte {
@@ -11701,7 +12047,7 @@ type pbDictClear struct {
 
 func (x *pbDictClear) Reset() {
 	*x = pbDictClear{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[120]
+	mi := &file_mcomp_mcomp_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11713,7 +12059,7 @@ func (x *pbDictClear) String() string {
 func (*pbDictClear) ProtoMessage() {}
 
 func (x *pbDictClear) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[120]
+	mi := &file_mcomp_mcomp_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11726,7 +12072,7 @@ func (x *pbDictClear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictClear.ProtoReflect.Descriptor instead.
 func (*pbDictClear) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{120}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{124}
 }
 
 type pbJobPut struct {
@@ -11739,7 +12085,7 @@ type pbJobPut struct {
 
 func (x *pbJobPut) Reset() {
 	*x = pbJobPut{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[121]
+	mi := &file_mcomp_mcomp_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11751,7 +12097,7 @@ func (x *pbJobPut) String() string {
 func (*pbJobPut) ProtoMessage() {}
 
 func (x *pbJobPut) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[121]
+	mi := &file_mcomp_mcomp_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11764,7 +12110,7 @@ func (x *pbJobPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobPut.ProtoReflect.Descriptor instead.
 func (*pbJobPut) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{121}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *pbJobPut) GetValue() *pbValue {
@@ -11796,7 +12142,7 @@ type pbJobPutUnique struct {
 
 func (x *pbJobPutUnique) Reset() {
 	*x = pbJobPutUnique{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[122]
+	mi := &file_mcomp_mcomp_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11808,7 +12154,7 @@ func (x *pbJobPutUnique) String() string {
 func (*pbJobPutUnique) ProtoMessage() {}
 
 func (x *pbJobPutUnique) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[122]
+	mi := &file_mcomp_mcomp_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11821,7 +12167,7 @@ func (x *pbJobPutUnique) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobPutUnique.ProtoReflect.Descriptor instead.
 func (*pbJobPutUnique) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{122}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *pbJobPutUnique) GetValue() *pbValue {
@@ -11866,7 +12212,7 @@ type pbJobCancel struct {
 
 func (x *pbJobCancel) Reset() {
 	*x = pbJobCancel{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[123]
+	mi := &file_mcomp_mcomp_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11878,7 +12224,7 @@ func (x *pbJobCancel) String() string {
 func (*pbJobCancel) ProtoMessage() {}
 
 func (x *pbJobCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[123]
+	mi := &file_mcomp_mcomp_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11891,7 +12237,7 @@ func (x *pbJobCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobCancel.ProtoReflect.Descriptor instead.
 func (*pbJobCancel) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{123}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *pbJobCancel) GetJob() ispbJobCancel_Job {
@@ -11946,7 +12292,7 @@ type pbJobClear struct {
 
 func (x *pbJobClear) Reset() {
 	*x = pbJobClear{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[124]
+	mi := &file_mcomp_mcomp_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11958,7 +12304,7 @@ func (x *pbJobClear) String() string {
 func (*pbJobClear) ProtoMessage() {}
 
 func (x *pbJobClear) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[124]
+	mi := &file_mcomp_mcomp_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11971,7 +12317,7 @@ func (x *pbJobClear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobClear.ProtoReflect.Descriptor instead.
 func (*pbJobClear) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{124}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *pbJobClear) GetCursor() uint64 {
@@ -11994,7 +12340,7 @@ type pbJobTake struct {
 
 func (x *pbJobTake) Reset() {
 	*x = pbJobTake{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[125]
+	mi := &file_mcomp_mcomp_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12006,7 +12352,7 @@ func (x *pbJobTake) String() string {
 func (*pbJobTake) ProtoMessage() {}
 
 func (x *pbJobTake) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[125]
+	mi := &file_mcomp_mcomp_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12019,7 +12365,7 @@ func (x *pbJobTake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobTake.ProtoReflect.Descriptor instead.
 func (*pbJobTake) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{125}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *pbJobTake) GetLeaseMs() uint32 {
@@ -12048,7 +12394,7 @@ type pbJobKeep struct {
 
 func (x *pbJobKeep) Reset() {
 	*x = pbJobKeep{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[126]
+	mi := &file_mcomp_mcomp_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12060,7 +12406,7 @@ func (x *pbJobKeep) String() string {
 func (*pbJobKeep) ProtoMessage() {}
 
 func (x *pbJobKeep) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[126]
+	mi := &file_mcomp_mcomp_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12073,7 +12419,7 @@ func (x *pbJobKeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobKeep.ProtoReflect.Descriptor instead.
 func (*pbJobKeep) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{126}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *pbJobKeep) GetNumber() uint64 {
@@ -12107,7 +12453,7 @@ type pbJobDone struct {
 
 func (x *pbJobDone) Reset() {
 	*x = pbJobDone{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[127]
+	mi := &file_mcomp_mcomp_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12119,7 +12465,7 @@ func (x *pbJobDone) String() string {
 func (*pbJobDone) ProtoMessage() {}
 
 func (x *pbJobDone) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[127]
+	mi := &file_mcomp_mcomp_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12132,7 +12478,7 @@ func (x *pbJobDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobDone.ProtoReflect.Descriptor instead.
 func (*pbJobDone) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{127}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *pbJobDone) GetNumber() uint64 {
@@ -12165,7 +12511,7 @@ type pbJobRetry struct {
 
 func (x *pbJobRetry) Reset() {
 	*x = pbJobRetry{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[128]
+	mi := &file_mcomp_mcomp_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12177,7 +12523,7 @@ func (x *pbJobRetry) String() string {
 func (*pbJobRetry) ProtoMessage() {}
 
 func (x *pbJobRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[128]
+	mi := &file_mcomp_mcomp_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12190,7 +12536,7 @@ func (x *pbJobRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobRetry.ProtoReflect.Descriptor instead.
 func (*pbJobRetry) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{128}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *pbJobRetry) GetNumber() uint64 {
@@ -12237,7 +12583,7 @@ type pbLogAppend struct {
 
 func (x *pbLogAppend) Reset() {
 	*x = pbLogAppend{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[129]
+	mi := &file_mcomp_mcomp_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12249,7 +12595,7 @@ func (x *pbLogAppend) String() string {
 func (*pbLogAppend) ProtoMessage() {}
 
 func (x *pbLogAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[129]
+	mi := &file_mcomp_mcomp_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12262,7 +12608,7 @@ func (x *pbLogAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogAppend.ProtoReflect.Descriptor instead.
 func (*pbLogAppend) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{129}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *pbLogAppend) GetValue() *pbValue {
@@ -12288,7 +12634,7 @@ type pbStepResult struct {
 
 func (x *pbStepResult) Reset() {
 	*x = pbStepResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[130]
+	mi := &file_mcomp_mcomp_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12300,7 +12646,7 @@ func (x *pbStepResult) String() string {
 func (*pbStepResult) ProtoMessage() {}
 
 func (x *pbStepResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[130]
+	mi := &file_mcomp_mcomp_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12313,7 +12659,7 @@ func (x *pbStepResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbStepResult.ProtoReflect.Descriptor instead.
 func (*pbStepResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{130}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *pbStepResult) GetFound() bool {
@@ -12384,7 +12730,7 @@ type pbAllowance struct {
 
 func (x *pbAllowance) Reset() {
 	*x = pbAllowance{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[131]
+	mi := &file_mcomp_mcomp_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12396,7 +12742,7 @@ func (x *pbAllowance) String() string {
 func (*pbAllowance) ProtoMessage() {}
 
 func (x *pbAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[131]
+	mi := &file_mcomp_mcomp_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12409,7 +12755,7 @@ func (x *pbAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbAllowance.ProtoReflect.Descriptor instead.
 func (*pbAllowance) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{131}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *pbAllowance) GetAllowed() bool {
@@ -12445,7 +12791,7 @@ type pbDictEntry struct {
 
 func (x *pbDictEntry) Reset() {
 	*x = pbDictEntry{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[132]
+	mi := &file_mcomp_mcomp_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12457,7 +12803,7 @@ func (x *pbDictEntry) String() string {
 func (*pbDictEntry) ProtoMessage() {}
 
 func (x *pbDictEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[132]
+	mi := &file_mcomp_mcomp_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12470,7 +12816,7 @@ func (x *pbDictEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictEntry.ProtoReflect.Descriptor instead.
 func (*pbDictEntry) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{132}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *pbDictEntry) GetKey() []byte {
@@ -12511,7 +12857,7 @@ type pbDictGet struct {
 
 func (x *pbDictGet) Reset() {
 	*x = pbDictGet{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[133]
+	mi := &file_mcomp_mcomp_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12523,7 +12869,7 @@ func (x *pbDictGet) String() string {
 func (*pbDictGet) ProtoMessage() {}
 
 func (x *pbDictGet) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[133]
+	mi := &file_mcomp_mcomp_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12536,7 +12882,7 @@ func (x *pbDictGet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGet.ProtoReflect.Descriptor instead.
 func (*pbDictGet) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{133}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *pbDictGet) GetPart() *pbPart {
@@ -12562,7 +12908,7 @@ type pbDictGetResult struct {
 
 func (x *pbDictGetResult) Reset() {
 	*x = pbDictGetResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[134]
+	mi := &file_mcomp_mcomp_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12574,7 +12920,7 @@ func (x *pbDictGetResult) String() string {
 func (*pbDictGetResult) ProtoMessage() {}
 
 func (x *pbDictGetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[134]
+	mi := &file_mcomp_mcomp_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12587,7 +12933,7 @@ func (x *pbDictGetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGetResult.ProtoReflect.Descriptor instead.
 func (*pbDictGetResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{134}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *pbDictGetResult) GetEntry() *pbDictEntry {
@@ -12611,7 +12957,7 @@ type pbDictScan struct {
 
 func (x *pbDictScan) Reset() {
 	*x = pbDictScan{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[135]
+	mi := &file_mcomp_mcomp_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12623,7 +12969,7 @@ func (x *pbDictScan) String() string {
 func (*pbDictScan) ProtoMessage() {}
 
 func (x *pbDictScan) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[135]
+	mi := &file_mcomp_mcomp_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12636,7 +12982,7 @@ func (x *pbDictScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictScan.ProtoReflect.Descriptor instead.
 func (*pbDictScan) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{135}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *pbDictScan) GetPart() *pbPart {
@@ -12677,7 +13023,7 @@ type pbDictScanResult struct {
 
 func (x *pbDictScanResult) Reset() {
 	*x = pbDictScanResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[136]
+	mi := &file_mcomp_mcomp_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12689,7 +13035,7 @@ func (x *pbDictScanResult) String() string {
 func (*pbDictScanResult) ProtoMessage() {}
 
 func (x *pbDictScanResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[136]
+	mi := &file_mcomp_mcomp_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12702,7 +13048,7 @@ func (x *pbDictScanResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictScanResult.ProtoReflect.Descriptor instead.
 func (*pbDictScanResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{136}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *pbDictScanResult) GetEntries() []*pbDictEntry {
@@ -12732,7 +13078,7 @@ type pbDictGetMany struct {
 
 func (x *pbDictGetMany) Reset() {
 	*x = pbDictGetMany{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[137]
+	mi := &file_mcomp_mcomp_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12744,7 +13090,7 @@ func (x *pbDictGetMany) String() string {
 func (*pbDictGetMany) ProtoMessage() {}
 
 func (x *pbDictGetMany) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[137]
+	mi := &file_mcomp_mcomp_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12757,7 +13103,7 @@ func (x *pbDictGetMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGetMany.ProtoReflect.Descriptor instead.
 func (*pbDictGetMany) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{137}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *pbDictGetMany) GetPart() *pbPart {
@@ -12783,7 +13129,7 @@ type pbDictGetManyResult struct {
 
 func (x *pbDictGetManyResult) Reset() {
 	*x = pbDictGetManyResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[138]
+	mi := &file_mcomp_mcomp_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12795,7 +13141,7 @@ func (x *pbDictGetManyResult) String() string {
 func (*pbDictGetManyResult) ProtoMessage() {}
 
 func (x *pbDictGetManyResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[138]
+	mi := &file_mcomp_mcomp_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12808,7 +13154,7 @@ func (x *pbDictGetManyResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictGetManyResult.ProtoReflect.Descriptor instead.
 func (*pbDictGetManyResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{138}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *pbDictGetManyResult) GetEntries() []*pbDictEntry {
@@ -12829,7 +13175,7 @@ type pbDictPutMany struct {
 
 func (x *pbDictPutMany) Reset() {
 	*x = pbDictPutMany{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[139]
+	mi := &file_mcomp_mcomp_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12841,7 +13187,7 @@ func (x *pbDictPutMany) String() string {
 func (*pbDictPutMany) ProtoMessage() {}
 
 func (x *pbDictPutMany) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[139]
+	mi := &file_mcomp_mcomp_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12854,7 +13200,7 @@ func (x *pbDictPutMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictPutMany.ProtoReflect.Descriptor instead.
 func (*pbDictPutMany) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{139}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *pbDictPutMany) GetPart() *pbPart {
@@ -12888,7 +13234,7 @@ type pbDictItem struct {
 
 func (x *pbDictItem) Reset() {
 	*x = pbDictItem{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[140]
+	mi := &file_mcomp_mcomp_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12900,7 +13246,7 @@ func (x *pbDictItem) String() string {
 func (*pbDictItem) ProtoMessage() {}
 
 func (x *pbDictItem) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[140]
+	mi := &file_mcomp_mcomp_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12913,7 +13259,7 @@ func (x *pbDictItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictItem.ProtoReflect.Descriptor instead.
 func (*pbDictItem) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{140}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *pbDictItem) GetKey() []byte {
@@ -12940,7 +13286,7 @@ type pbDictRemoveMany struct {
 
 func (x *pbDictRemoveMany) Reset() {
 	*x = pbDictRemoveMany{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[141]
+	mi := &file_mcomp_mcomp_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12952,7 +13298,7 @@ func (x *pbDictRemoveMany) String() string {
 func (*pbDictRemoveMany) ProtoMessage() {}
 
 func (x *pbDictRemoveMany) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[141]
+	mi := &file_mcomp_mcomp_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12965,7 +13311,7 @@ func (x *pbDictRemoveMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictRemoveMany.ProtoReflect.Descriptor instead.
 func (*pbDictRemoveMany) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{141}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *pbDictRemoveMany) GetPart() *pbPart {
@@ -12995,7 +13341,7 @@ type pbDictBatchResult struct {
 
 func (x *pbDictBatchResult) Reset() {
 	*x = pbDictBatchResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[142]
+	mi := &file_mcomp_mcomp_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13007,7 +13353,7 @@ func (x *pbDictBatchResult) String() string {
 func (*pbDictBatchResult) ProtoMessage() {}
 
 func (x *pbDictBatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[142]
+	mi := &file_mcomp_mcomp_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13020,7 +13366,7 @@ func (x *pbDictBatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictBatchResult.ProtoReflect.Descriptor instead.
 func (*pbDictBatchResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{142}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *pbDictBatchResult) GetDone() uint32 {
@@ -13056,7 +13402,7 @@ type pbDictPeek struct {
 
 func (x *pbDictPeek) Reset() {
 	*x = pbDictPeek{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[143]
+	mi := &file_mcomp_mcomp_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13068,7 +13414,7 @@ func (x *pbDictPeek) String() string {
 func (*pbDictPeek) ProtoMessage() {}
 
 func (x *pbDictPeek) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[143]
+	mi := &file_mcomp_mcomp_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13081,7 +13427,7 @@ func (x *pbDictPeek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbDictPeek.ProtoReflect.Descriptor instead.
 func (*pbDictPeek) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{143}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *pbDictPeek) GetPart() *pbPart {
@@ -13126,7 +13472,7 @@ type pbTableFormat struct {
 
 func (x *pbTableFormat) Reset() {
 	*x = pbTableFormat{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[144]
+	mi := &file_mcomp_mcomp_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13138,7 +13484,7 @@ func (x *pbTableFormat) String() string {
 func (*pbTableFormat) ProtoMessage() {}
 
 func (x *pbTableFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[144]
+	mi := &file_mcomp_mcomp_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13151,7 +13497,7 @@ func (x *pbTableFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableFormat.ProtoReflect.Descriptor instead.
 func (*pbTableFormat) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{144}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *pbTableFormat) GetWidth() uint32 {
@@ -13242,7 +13588,7 @@ type pbTableOptions struct {
 
 func (x *pbTableOptions) Reset() {
 	*x = pbTableOptions{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[145]
+	mi := &file_mcomp_mcomp_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13254,7 +13600,7 @@ func (x *pbTableOptions) String() string {
 func (*pbTableOptions) ProtoMessage() {}
 
 func (x *pbTableOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[145]
+	mi := &file_mcomp_mcomp_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13267,7 +13613,7 @@ func (x *pbTableOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableOptions.ProtoReflect.Descriptor instead.
 func (*pbTableOptions) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{145}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *pbTableOptions) GetFormat() *pbTableFormat {
@@ -13296,7 +13642,7 @@ type pbTableIds struct {
 
 func (x *pbTableIds) Reset() {
 	*x = pbTableIds{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[146]
+	mi := &file_mcomp_mcomp_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13308,7 +13654,7 @@ func (x *pbTableIds) String() string {
 func (*pbTableIds) ProtoMessage() {}
 
 func (x *pbTableIds) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[146]
+	mi := &file_mcomp_mcomp_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13321,7 +13667,7 @@ func (x *pbTableIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableIds.ProtoReflect.Descriptor instead.
 func (*pbTableIds) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{146}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *pbTableIds) GetParts() []*pbPart {
@@ -13356,7 +13702,7 @@ type pbTableGather struct {
 
 func (x *pbTableGather) Reset() {
 	*x = pbTableGather{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[147]
+	mi := &file_mcomp_mcomp_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13368,7 +13714,7 @@ func (x *pbTableGather) String() string {
 func (*pbTableGather) ProtoMessage() {}
 
 func (x *pbTableGather) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[147]
+	mi := &file_mcomp_mcomp_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13381,7 +13727,7 @@ func (x *pbTableGather) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableGather.ProtoReflect.Descriptor instead.
 func (*pbTableGather) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{147}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *pbTableGather) GetIds() *pbTableIds {
@@ -13408,7 +13754,7 @@ type pbTableGatherResult struct {
 
 func (x *pbTableGatherResult) Reset() {
 	*x = pbTableGatherResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[148]
+	mi := &file_mcomp_mcomp_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13420,7 +13766,7 @@ func (x *pbTableGatherResult) String() string {
 func (*pbTableGatherResult) ProtoMessage() {}
 
 func (x *pbTableGatherResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[148]
+	mi := &file_mcomp_mcomp_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13433,7 +13779,7 @@ func (x *pbTableGatherResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableGatherResult.ProtoReflect.Descriptor instead.
 func (*pbTableGatherResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{148}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *pbTableGatherResult) GetRows() []byte {
@@ -13463,7 +13809,7 @@ type pbTableStep struct {
 
 func (x *pbTableStep) Reset() {
 	*x = pbTableStep{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[149]
+	mi := &file_mcomp_mcomp_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13475,7 +13821,7 @@ func (x *pbTableStep) String() string {
 func (*pbTableStep) ProtoMessage() {}
 
 func (x *pbTableStep) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[149]
+	mi := &file_mcomp_mcomp_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13488,7 +13834,7 @@ func (x *pbTableStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableStep.ProtoReflect.Descriptor instead.
 func (*pbTableStep) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{149}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *pbTableStep) GetId() *pbTransactionId {
@@ -13519,7 +13865,7 @@ type pbTableChange struct {
 
 func (x *pbTableChange) Reset() {
 	*x = pbTableChange{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[150]
+	mi := &file_mcomp_mcomp_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13531,7 +13877,7 @@ func (x *pbTableChange) String() string {
 func (*pbTableChange) ProtoMessage() {}
 
 func (x *pbTableChange) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[150]
+	mi := &file_mcomp_mcomp_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13544,7 +13890,7 @@ func (x *pbTableChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableChange.ProtoReflect.Descriptor instead.
 func (*pbTableChange) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{150}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *pbTableChange) GetIds() *pbTableIds {
@@ -13603,7 +13949,7 @@ type pbTableSlice struct {
 
 func (x *pbTableSlice) Reset() {
 	*x = pbTableSlice{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[151]
+	mi := &file_mcomp_mcomp_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13615,7 +13961,7 @@ func (x *pbTableSlice) String() string {
 func (*pbTableSlice) ProtoMessage() {}
 
 func (x *pbTableSlice) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[151]
+	mi := &file_mcomp_mcomp_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13628,7 +13974,7 @@ func (x *pbTableSlice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableSlice.ProtoReflect.Descriptor instead.
 func (*pbTableSlice) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{151}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *pbTableSlice) GetPart() *pbPart {
@@ -13679,7 +14025,7 @@ type pbTableSearch struct {
 
 func (x *pbTableSearch) Reset() {
 	*x = pbTableSearch{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[152]
+	mi := &file_mcomp_mcomp_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13691,7 +14037,7 @@ func (x *pbTableSearch) String() string {
 func (*pbTableSearch) ProtoMessage() {}
 
 func (x *pbTableSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[152]
+	mi := &file_mcomp_mcomp_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13704,7 +14050,7 @@ func (x *pbTableSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableSearch.ProtoReflect.Descriptor instead.
 func (*pbTableSearch) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{152}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *pbTableSearch) GetSlice() *pbTableSlice {
@@ -13767,7 +14113,7 @@ type pbTableSearchResult struct {
 
 func (x *pbTableSearchResult) Reset() {
 	*x = pbTableSearchResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[153]
+	mi := &file_mcomp_mcomp_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13779,7 +14125,7 @@ func (x *pbTableSearchResult) String() string {
 func (*pbTableSearchResult) ProtoMessage() {}
 
 func (x *pbTableSearchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[153]
+	mi := &file_mcomp_mcomp_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13792,7 +14138,7 @@ func (x *pbTableSearchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableSearchResult.ProtoReflect.Descriptor instead.
 func (*pbTableSearchResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{153}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *pbTableSearchResult) GetIds() []byte {
@@ -13826,7 +14172,7 @@ type pbTableScan struct {
 
 func (x *pbTableScan) Reset() {
 	*x = pbTableScan{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[154]
+	mi := &file_mcomp_mcomp_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13838,7 +14184,7 @@ func (x *pbTableScan) String() string {
 func (*pbTableScan) ProtoMessage() {}
 
 func (x *pbTableScan) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[154]
+	mi := &file_mcomp_mcomp_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13851,7 +14197,7 @@ func (x *pbTableScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableScan.ProtoReflect.Descriptor instead.
 func (*pbTableScan) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{154}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *pbTableScan) GetSlice() *pbTableSlice {
@@ -13879,7 +14225,7 @@ type pbTableScanResult struct {
 
 func (x *pbTableScanResult) Reset() {
 	*x = pbTableScanResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[155]
+	mi := &file_mcomp_mcomp_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13891,7 +14237,7 @@ func (x *pbTableScanResult) String() string {
 func (*pbTableScanResult) ProtoMessage() {}
 
 func (x *pbTableScanResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[155]
+	mi := &file_mcomp_mcomp_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13904,7 +14250,7 @@ func (x *pbTableScanResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbTableScanResult.ProtoReflect.Descriptor instead.
 func (*pbTableScanResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{155}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *pbTableScanResult) GetIds() []byte {
@@ -13946,7 +14292,7 @@ type pbJob struct {
 
 func (x *pbJob) Reset() {
 	*x = pbJob{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[156]
+	mi := &file_mcomp_mcomp_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13958,7 +14304,7 @@ func (x *pbJob) String() string {
 func (*pbJob) ProtoMessage() {}
 
 func (x *pbJob) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[156]
+	mi := &file_mcomp_mcomp_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13971,7 +14317,7 @@ func (x *pbJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJob.ProtoReflect.Descriptor instead.
 func (*pbJob) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{156}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *pbJob) GetNumber() uint64 {
@@ -14052,7 +14398,7 @@ type pbJobGet struct {
 
 func (x *pbJobGet) Reset() {
 	*x = pbJobGet{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[157]
+	mi := &file_mcomp_mcomp_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14064,7 +14410,7 @@ func (x *pbJobGet) String() string {
 func (*pbJobGet) ProtoMessage() {}
 
 func (x *pbJobGet) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[157]
+	mi := &file_mcomp_mcomp_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14077,7 +14423,7 @@ func (x *pbJobGet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobGet.ProtoReflect.Descriptor instead.
 func (*pbJobGet) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{157}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *pbJobGet) GetPart() *pbPart {
@@ -14137,7 +14483,7 @@ type pbJobGetResult struct {
 
 func (x *pbJobGetResult) Reset() {
 	*x = pbJobGetResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[158]
+	mi := &file_mcomp_mcomp_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14149,7 +14495,7 @@ func (x *pbJobGetResult) String() string {
 func (*pbJobGetResult) ProtoMessage() {}
 
 func (x *pbJobGetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[158]
+	mi := &file_mcomp_mcomp_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14162,7 +14508,7 @@ func (x *pbJobGetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobGetResult.ProtoReflect.Descriptor instead.
 func (*pbJobGetResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{158}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *pbJobGetResult) GetJob() *pbJob {
@@ -14185,7 +14531,7 @@ type pbJobWait struct {
 
 func (x *pbJobWait) Reset() {
 	*x = pbJobWait{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[159]
+	mi := &file_mcomp_mcomp_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14197,7 +14543,7 @@ func (x *pbJobWait) String() string {
 func (*pbJobWait) ProtoMessage() {}
 
 func (x *pbJobWait) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[159]
+	mi := &file_mcomp_mcomp_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14210,7 +14556,7 @@ func (x *pbJobWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobWait.ProtoReflect.Descriptor instead.
 func (*pbJobWait) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{159}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *pbJobWait) GetPart() *pbPart {
@@ -14243,7 +14589,7 @@ type pbJobWaitResult struct {
 
 func (x *pbJobWaitResult) Reset() {
 	*x = pbJobWaitResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[160]
+	mi := &file_mcomp_mcomp_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14255,7 +14601,7 @@ func (x *pbJobWaitResult) String() string {
 func (*pbJobWaitResult) ProtoMessage() {}
 
 func (x *pbJobWaitResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[160]
+	mi := &file_mcomp_mcomp_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14268,7 +14614,7 @@ func (x *pbJobWaitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobWaitResult.ProtoReflect.Descriptor instead.
 func (*pbJobWaitResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{160}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *pbJobWaitResult) GetReady() bool {
@@ -14289,7 +14635,7 @@ type pbJobSelect struct {
 
 func (x *pbJobSelect) Reset() {
 	*x = pbJobSelect{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[161]
+	mi := &file_mcomp_mcomp_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14301,7 +14647,7 @@ func (x *pbJobSelect) String() string {
 func (*pbJobSelect) ProtoMessage() {}
 
 func (x *pbJobSelect) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[161]
+	mi := &file_mcomp_mcomp_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14314,7 +14660,7 @@ func (x *pbJobSelect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobSelect.ProtoReflect.Descriptor instead.
 func (*pbJobSelect) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{161}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *pbJobSelect) GetParts() []*pbPart {
@@ -14343,7 +14689,7 @@ type pbJobSelectResult struct {
 
 func (x *pbJobSelectResult) Reset() {
 	*x = pbJobSelectResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[162]
+	mi := &file_mcomp_mcomp_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14355,7 +14701,7 @@ func (x *pbJobSelectResult) String() string {
 func (*pbJobSelectResult) ProtoMessage() {}
 
 func (x *pbJobSelectResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[162]
+	mi := &file_mcomp_mcomp_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14368,7 +14714,7 @@ func (x *pbJobSelectResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobSelectResult.ProtoReflect.Descriptor instead.
 func (*pbJobSelectResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{162}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *pbJobSelectResult) GetReady() bool {
@@ -14412,7 +14758,7 @@ type pbJobScan struct {
 
 func (x *pbJobScan) Reset() {
 	*x = pbJobScan{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[163]
+	mi := &file_mcomp_mcomp_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14424,7 +14770,7 @@ func (x *pbJobScan) String() string {
 func (*pbJobScan) ProtoMessage() {}
 
 func (x *pbJobScan) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[163]
+	mi := &file_mcomp_mcomp_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14437,7 +14783,7 @@ func (x *pbJobScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobScan.ProtoReflect.Descriptor instead.
 func (*pbJobScan) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{163}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *pbJobScan) GetPart() *pbPart {
@@ -14478,7 +14824,7 @@ type pbJobScanResult struct {
 
 func (x *pbJobScanResult) Reset() {
 	*x = pbJobScanResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[164]
+	mi := &file_mcomp_mcomp_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14490,7 +14836,7 @@ func (x *pbJobScanResult) String() string {
 func (*pbJobScanResult) ProtoMessage() {}
 
 func (x *pbJobScanResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[164]
+	mi := &file_mcomp_mcomp_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14503,7 +14849,7 @@ func (x *pbJobScanResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbJobScanResult.ProtoReflect.Descriptor instead.
 func (*pbJobScanResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{164}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *pbJobScanResult) GetJobs() []*pbJob {
@@ -14536,7 +14882,7 @@ type pbLogRead struct {
 
 func (x *pbLogRead) Reset() {
 	*x = pbLogRead{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[165]
+	mi := &file_mcomp_mcomp_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14548,7 +14894,7 @@ func (x *pbLogRead) String() string {
 func (*pbLogRead) ProtoMessage() {}
 
 func (x *pbLogRead) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[165]
+	mi := &file_mcomp_mcomp_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14561,7 +14907,7 @@ func (x *pbLogRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogRead.ProtoReflect.Descriptor instead.
 func (*pbLogRead) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{165}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *pbLogRead) GetPart() *pbPart {
@@ -14611,7 +14957,7 @@ type pbLogReadResult struct {
 
 func (x *pbLogReadResult) Reset() {
 	*x = pbLogReadResult{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[166]
+	mi := &file_mcomp_mcomp_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14623,7 +14969,7 @@ func (x *pbLogReadResult) String() string {
 func (*pbLogReadResult) ProtoMessage() {}
 
 func (x *pbLogReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[166]
+	mi := &file_mcomp_mcomp_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14636,7 +14982,7 @@ func (x *pbLogReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogReadResult.ProtoReflect.Descriptor instead.
 func (*pbLogReadResult) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{166}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *pbLogReadResult) GetEntries() []*pbLogEntry {
@@ -14671,7 +15017,7 @@ type pbLogEntry struct {
 
 func (x *pbLogEntry) Reset() {
 	*x = pbLogEntry{}
-	mi := &file_mcomp_mcomp_proto_msgTypes[167]
+	mi := &file_mcomp_mcomp_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14683,7 +15029,7 @@ func (x *pbLogEntry) String() string {
 func (*pbLogEntry) ProtoMessage() {}
 
 func (x *pbLogEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mcomp_mcomp_proto_msgTypes[167]
+	mi := &file_mcomp_mcomp_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14696,7 +15042,7 @@ func (x *pbLogEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use pbLogEntry.ProtoReflect.Descriptor instead.
 func (*pbLogEntry) Descriptor() ([]byte, []int) {
-	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{167}
+	return file_mcomp_mcomp_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *pbLogEntry) GetNumber() uint64 {
@@ -14724,7 +15070,7 @@ var file_mcomp_mcomp_proto protoreflect.FileDescriptor
 
 const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\n" +
-	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\xb1\x1c\n" +
+	"\x11mcomp/mcomp.proto\x12\bmcomp.v1\x1a\x12mcomp/status.proto\"\xe0\x1c\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -14747,7 +15093,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"end_copies\x18\x14 \x01(\v2\x13.mcomp.v1.EndCopiesH\x00R\tendCopies\x12D\n" +
 	"\x10new_region_epoch\x18\x15 \x01(\v2\x18.mcomp.v1.NewRegionEpochH\x00R\x0enewRegionEpoch\x12@\n" +
 	"\x0ecompare_copies\x18\x16 \x01(\v2\x17.mcomp.v1.CompareCopiesH\x00R\rcompareCopies\x12-\n" +
-	"\areclaim\x18U \x01(\v2\x11.mcomp.v1.ReclaimH\x00R\areclaim\x12:\n" +
+	"\areclaim\x18U \x01(\v2\x11.mcomp.v1.ReclaimH\x00R\areclaim\x12-\n" +
+	"\arestore\x18` \x01(\v2\x11.mcomp.v1.RestoreH\x00R\arestore\x12:\n" +
 	"\fopen_session\x18\x18 \x01(\v2\x15.mcomp.v1.OpenSessionH\x00R\vopenSession\x12=\n" +
 	"\rclose_session\x18\x19 \x01(\v2\x16.mcomp.v1.CloseSessionH\x00R\fcloseSession\x12-\n" +
 	"\aexecute\x18\x1a \x01(\v2\x11.mcomp.v1.ExecuteH\x00R\aexecute\x12-\n" +
@@ -14807,7 +15154,7 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\x15table_search_extended\x18Y \x01(\v2\x15.mcomp.v1.TableSearchH\x00R\x13tableSearchExtended\x12;\n" +
 	"\fcreate_table\x18^ \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\vcreateTable\x12L\n" +
 	"\x15create_tracking_table\x18b \x01(\v2\x16.mcomp.v1.CreateRegionH\x00R\x13createTrackingTableB\x04\n" +
-	"\x02op\"\xc6\x1a\n" +
+	"\x02op\"\xfb\x1a\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12(\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x10.mcomp.v1.StatusR\x06status\x12\x18\n" +
@@ -14832,7 +15179,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"end_copies\x18\x14 \x01(\v2\x19.mcomp.v1.EndCopiesResultH\x00R\tendCopies\x12J\n" +
 	"\x10new_region_epoch\x18\x15 \x01(\v2\x1e.mcomp.v1.NewRegionEpochResultH\x00R\x0enewRegionEpoch\x12F\n" +
 	"\x0ecompare_copies\x18\x16 \x01(\v2\x1d.mcomp.v1.CompareCopiesResultH\x00R\rcompareCopies\x123\n" +
-	"\areclaim\x18U \x01(\v2\x17.mcomp.v1.ReclaimResultH\x00R\areclaim\x12@\n" +
+	"\areclaim\x18U \x01(\v2\x17.mcomp.v1.ReclaimResultH\x00R\areclaim\x123\n" +
+	"\arestore\x18` \x01(\v2\x17.mcomp.v1.RestoreResultH\x00R\arestore\x12@\n" +
 	"\fopen_session\x18\x18 \x01(\v2\x1b.mcomp.v1.OpenSessionResultH\x00R\vopenSession\x12C\n" +
 	"\rclose_session\x18\x19 \x01(\v2\x1c.mcomp.v1.CloseSessionResultH\x00R\fcloseSession\x12?\n" +
 	"\vtransaction\x18\x1a \x01(\v2\x1b.mcomp.v1.TransactionResultH\x00R\vtransaction\x12O\n" +
@@ -15014,7 +15362,36 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\vQuotaResult\x12)\n" +
 	"\x05users\x18\x01 \x03(\v2\x13.mcomp.v1.UserQuotaR\x05users\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xb6\x01\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"L\n" +
+	"\aRestore\x12/\n" +
+	"\aprepare\x18\x01 \x01(\v2\x15.mcomp.v1.RestoreSpecR\aprepare\x12\x10\n" +
+	"\x03run\x18\x02 \x01(\x06R\x03run\"\x83\x02\n" +
+	"\vRestoreSpec\x12\x1a\n" +
+	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
+	"\x06tables\x18\x02 \x03(\v2\x16.mcomp.v1.RestoreTableR\x06tables\x12\x1d\n" +
+	"\n" +
+	"whole_grid\x18\x03 \x01(\bR\twholeGrid\x12A\n" +
+	"\vweight_type\x18\x04 \x01(\x0e2 .mcomp.v1.TableFormat.WeightTypeR\n" +
+	"weightType\x12\x18\n" +
+	"\arenames\x18\x05 \x01(\bR\arenames\x12,\n" +
+	"\x12request_timeout_ms\x18\x06 \x01(\rR\x10requestTimeoutMs\">\n" +
+	"\fRestoreTable\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\xd1\x02\n" +
+	"\rRestoreResult\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x06R\x03job\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\x12(\n" +
+	"\x06status\x18\x03 \x01(\x0e2\x10.mcomp.v1.StatusR\x06status\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
+	"\achanged\x18\x05 \x01(\bR\achanged\x12\x12\n" +
+	"\x04file\x18\x06 \x01(\tR\x04file\x12\x1c\n" +
+	"\n" +
+	"cut_utc_ns\x18\a \x01(\x04R\bcutUtcNs\x12\x12\n" +
+	"\x04rows\x18\b \x03(\x04R\x04rows\x12!\n" +
+	"\fstored_bytes\x18\t \x01(\x04R\vstoredBytes\x12!\n" +
+	"\fzeroed_bytes\x18\n" +
+	" \x01(\x04R\vzeroedBytes\x120\n" +
+	"\x14finished_earlier_run\x18\v \x01(\bR\x12finishedEarlierRun\"\xb6\x01\n" +
 	"\vListRegions\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12#\n" +
 	"\rknown_version\x18\x02 \x01(\x06R\fknownVersion\x12\x16\n" +
@@ -15962,7 +16339,7 @@ func file_mcomp_mcomp_proto_rawDescGZIP() []byte {
 }
 
 var file_mcomp_mcomp_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
-var file_mcomp_mcomp_proto_msgTypes = make([]protoimpl.MessageInfo, 168)
+var file_mcomp_mcomp_proto_msgTypes = make([]protoimpl.MessageInfo, 172)
 var file_mcomp_mcomp_proto_goTypes = []any{
 	(pbStatus)(0),                    // 0: mcomp.v1.Status
 	(pbEndUse)(0),                    // 1: mcomp.v1.EndUse
@@ -16002,423 +16379,433 @@ var file_mcomp_mcomp_proto_goTypes = []any{
 	(*pbQuotaQuery)(nil),             // 35: mcomp.v1.QuotaQuery
 	(*pbUserQuota)(nil),              // 36: mcomp.v1.UserQuota
 	(*pbQuotaResult)(nil),            // 37: mcomp.v1.QuotaResult
-	(*pbListRegions)(nil),            // 38: mcomp.v1.ListRegions
-	(*pbListedRegion)(nil),           // 39: mcomp.v1.ListedRegion
-	(*pbListRegionsResult)(nil),      // 40: mcomp.v1.ListRegionsResult
-	(*pbRead)(nil),                   // 41: mcomp.v1.Read
-	(*pbReadResult)(nil),             // 42: mcomp.v1.ReadResult
-	(*pbWrite)(nil),                  // 43: mcomp.v1.Write
-	(*pbWriteResult)(nil),            // 44: mcomp.v1.WriteResult
-	(*pbWriteShared)(nil),            // 45: mcomp.v1.WriteShared
-	(*pbFetchAdd)(nil),               // 46: mcomp.v1.FetchAdd
-	(*pbFetchAddResult)(nil),         // 47: mcomp.v1.FetchAddResult
-	(*pbCompareAndSwap)(nil),         // 48: mcomp.v1.CompareAndSwap
-	(*pbCompareAndSwapResult)(nil),   // 49: mcomp.v1.CompareAndSwapResult
-	(*pbMulti)(nil),                  // 50: mcomp.v1.Multi
-	(*pbMultiResult)(nil),            // 51: mcomp.v1.MultiResult
-	(*pbRows)(nil),                   // 52: mcomp.v1.Rows
-	(*pbStatusQuery)(nil),            // 53: mcomp.v1.StatusQuery
-	(*pbReclaim)(nil),                // 54: mcomp.v1.Reclaim
-	(*pbReclaimResult)(nil),          // 55: mcomp.v1.ReclaimResult
-	(*pbClientsQuery)(nil),           // 56: mcomp.v1.ClientsQuery
-	(*pbClientsResult)(nil),          // 57: mcomp.v1.ClientsResult
-	(*pbConnectedClient)(nil),        // 58: mcomp.v1.ConnectedClient
-	(*pbTraffic)(nil),                // 59: mcomp.v1.Traffic
-	(*pbEndClients)(nil),             // 60: mcomp.v1.EndClients
-	(*pbEndClientsResult)(nil),       // 61: mcomp.v1.EndClientsResult
-	(*pbWrongNode)(nil),              // 62: mcomp.v1.WrongNode
-	(*pbRecover)(nil),                // 63: mcomp.v1.Recover
-	(*pbJournalMark)(nil),            // 64: mcomp.v1.JournalMark
-	(*pbRecoverResult)(nil),          // 65: mcomp.v1.RecoverResult
-	(*pbEndCopies)(nil),              // 66: mcomp.v1.EndCopies
-	(*pbEndCopiesResult)(nil),        // 67: mcomp.v1.EndCopiesResult
-	(*pbCompareCopies)(nil),          // 68: mcomp.v1.CompareCopies
-	(*pbCompareCopiesResult)(nil),    // 69: mcomp.v1.CompareCopiesResult
-	(*pbRestoreBegin)(nil),           // 70: mcomp.v1.RestoreBegin
-	(*pbRestoreBeginResult)(nil),     // 71: mcomp.v1.RestoreBeginResult
-	(*pbRestoreData)(nil),            // 72: mcomp.v1.RestoreData
-	(*pbRestoreDataResult)(nil),      // 73: mcomp.v1.RestoreDataResult
-	(*pbRestoreEnd)(nil),             // 74: mcomp.v1.RestoreEnd
-	(*pbRestoreEndResult)(nil),       // 75: mcomp.v1.RestoreEndResult
-	(*pbOpenSession)(nil),            // 76: mcomp.v1.OpenSession
-	(*pbOpenSessionResult)(nil),      // 77: mcomp.v1.OpenSessionResult
-	(*pbCloseSession)(nil),           // 78: mcomp.v1.CloseSession
-	(*pbCloseSessionResult)(nil),     // 79: mcomp.v1.CloseSessionResult
-	(*pbTransactionId)(nil),          // 80: mcomp.v1.TransactionId
-	(*pbParticipant)(nil),            // 81: mcomp.v1.Participant
-	(*pbCompare)(nil),                // 82: mcomp.v1.Compare
-	(*pbItems)(nil),                  // 83: mcomp.v1.Items
-	(*pbExecute)(nil),                // 84: mcomp.v1.Execute
-	(*pbPrepare)(nil),                // 85: mcomp.v1.Prepare
-	(*pbDecide)(nil),                 // 86: mcomp.v1.Decide
-	(*pbResolve)(nil),                // 87: mcomp.v1.Resolve
-	(*pbTransactionResult)(nil),      // 88: mcomp.v1.TransactionResult
-	(*pbUpdate)(nil),                 // 89: mcomp.v1.Update
-	(*pbRowUpdate)(nil),              // 90: mcomp.v1.RowUpdate
-	(*pbReduce)(nil),                 // 91: mcomp.v1.Reduce
-	(*pbReduceResult)(nil),           // 92: mcomp.v1.ReduceResult
-	(*pbListTransactions)(nil),       // 93: mcomp.v1.ListTransactions
-	(*pbPreparedTransaction)(nil),    // 94: mcomp.v1.PreparedTransaction
-	(*pbListTransactionsResult)(nil), // 95: mcomp.v1.ListTransactionsResult
-	(*pbMapQuery)(nil),               // 96: mcomp.v1.MapQuery
-	(*pbMapResult)(nil),              // 97: mcomp.v1.MapResult
-	(*pbWatch)(nil),                  // 98: mcomp.v1.Watch
-	(*pbWatchResult)(nil),            // 99: mcomp.v1.WatchResult
-	(*pbWatchedPage)(nil),            // 100: mcomp.v1.WatchedPage
-	(*pbStatsQuery)(nil),             // 101: mcomp.v1.StatsQuery
-	(*pbStatsResult)(nil),            // 102: mcomp.v1.StatsResult
-	(*pbOperationStats)(nil),         // 103: mcomp.v1.OperationStats
-	(*pbDiagnose)(nil),               // 104: mcomp.v1.Diagnose
-	(*pbDiagnoseResult)(nil),         // 105: mcomp.v1.DiagnoseResult
-	(*pbPeerState)(nil),              // 106: mcomp.v1.PeerState
-	(*pbTake)(nil),                   // 107: mcomp.v1.Take
-	(*pbTakeResult)(nil),             // 108: mcomp.v1.TakeResult
-	(*pbRelease)(nil),                // 109: mcomp.v1.Release
-	(*pbReleaseResult)(nil),          // 110: mcomp.v1.ReleaseResult
-	(*pbKeepOwner)(nil),              // 111: mcomp.v1.KeepOwner
-	(*pbKeepOwnerResult)(nil),        // 112: mcomp.v1.KeepOwnerResult
-	(*pbHolders)(nil),                // 113: mcomp.v1.Holders
-	(*pbHoldersResult)(nil),          // 114: mcomp.v1.HoldersResult
-	(*pbWaiter)(nil),                 // 115: mcomp.v1.Waiter
-	(*pbHolder)(nil),                 // 116: mcomp.v1.Holder
-	(*pbPart)(nil),                   // 117: mcomp.v1.Part
-	(*pbValue)(nil),                  // 118: mcomp.v1.Value
-	(*pbOpenPart)(nil),               // 119: mcomp.v1.OpenPart
-	(*pbMaintenance)(nil),            // 120: mcomp.v1.Maintenance
-	(*pbMaintenanceResult)(nil),      // 121: mcomp.v1.MaintenanceResult
-	(*pbDictOptions)(nil),            // 122: mcomp.v1.DictOptions
-	(*pbJobOptions)(nil),             // 123: mcomp.v1.JobOptions
-	(*pbLogOptions)(nil),             // 124: mcomp.v1.LogOptions
-	(*pbOpenPartResult)(nil),         // 125: mcomp.v1.OpenPartResult
-	(*pbDictState)(nil),              // 126: mcomp.v1.DictState
-	(*pbJobState)(nil),               // 127: mcomp.v1.JobState
-	(*pbLogState)(nil),               // 128: mcomp.v1.LogState
-	(*pbStep)(nil),                   // 129: mcomp.v1.Step
-	(*pbDictPut)(nil),                // 130: mcomp.v1.DictPut
-	(*pbDictRemove)(nil),             // 131: mcomp.v1.DictRemove
-	(*pbDictAdd)(nil),                // 132: mcomp.v1.DictAdd
-	(*pbDictAllow)(nil),              // 133: mcomp.v1.DictAllow
-	(*pbDictRenew)(nil),              // 134: mcomp.v1.DictRenew
-	(*pbDictCheck)(nil),              // 135: mcomp.v1.DictCheck
-	(*pbDictClear)(nil),              // 136: mcomp.v1.DictClear
-	(*pbJobPut)(nil),                 // 137: mcomp.v1.JobPut
-	(*pbJobPutUnique)(nil),           // 138: mcomp.v1.JobPutUnique
-	(*pbJobCancel)(nil),              // 139: mcomp.v1.JobCancel
-	(*pbJobClear)(nil),               // 140: mcomp.v1.JobClear
-	(*pbJobTake)(nil),                // 141: mcomp.v1.JobTake
-	(*pbJobKeep)(nil),                // 142: mcomp.v1.JobKeep
-	(*pbJobDone)(nil),                // 143: mcomp.v1.JobDone
-	(*pbJobRetry)(nil),               // 144: mcomp.v1.JobRetry
-	(*pbLogAppend)(nil),              // 145: mcomp.v1.LogAppend
-	(*pbStepResult)(nil),             // 146: mcomp.v1.StepResult
-	(*pbAllowance)(nil),              // 147: mcomp.v1.Allowance
-	(*pbDictEntry)(nil),              // 148: mcomp.v1.DictEntry
-	(*pbDictGet)(nil),                // 149: mcomp.v1.DictGet
-	(*pbDictGetResult)(nil),          // 150: mcomp.v1.DictGetResult
-	(*pbDictScan)(nil),               // 151: mcomp.v1.DictScan
-	(*pbDictScanResult)(nil),         // 152: mcomp.v1.DictScanResult
-	(*pbDictGetMany)(nil),            // 153: mcomp.v1.DictGetMany
-	(*pbDictGetManyResult)(nil),      // 154: mcomp.v1.DictGetManyResult
-	(*pbDictPutMany)(nil),            // 155: mcomp.v1.DictPutMany
-	(*pbDictItem)(nil),               // 156: mcomp.v1.DictItem
-	(*pbDictRemoveMany)(nil),         // 157: mcomp.v1.DictRemoveMany
-	(*pbDictBatchResult)(nil),        // 158: mcomp.v1.DictBatchResult
-	(*pbDictPeek)(nil),               // 159: mcomp.v1.DictPeek
-	(*pbTableFormat)(nil),            // 160: mcomp.v1.TableFormat
-	(*pbTableOptions)(nil),           // 161: mcomp.v1.TableOptions
-	(*pbTableIds)(nil),               // 162: mcomp.v1.TableIds
-	(*pbTableGather)(nil),            // 163: mcomp.v1.TableGather
-	(*pbTableGatherResult)(nil),      // 164: mcomp.v1.TableGatherResult
-	(*pbTableStep)(nil),              // 165: mcomp.v1.TableStep
-	(*pbTableChange)(nil),            // 166: mcomp.v1.TableChange
-	(*pbTableSlice)(nil),             // 167: mcomp.v1.TableSlice
-	(*pbTableSearch)(nil),            // 168: mcomp.v1.TableSearch
-	(*pbTableSearchResult)(nil),      // 169: mcomp.v1.TableSearchResult
-	(*pbTableScan)(nil),              // 170: mcomp.v1.TableScan
-	(*pbTableScanResult)(nil),        // 171: mcomp.v1.TableScanResult
-	(*pbJob)(nil),                    // 172: mcomp.v1.Job
-	(*pbJobGet)(nil),                 // 173: mcomp.v1.JobGet
-	(*pbJobGetResult)(nil),           // 174: mcomp.v1.JobGetResult
-	(*pbJobWait)(nil),                // 175: mcomp.v1.JobWait
-	(*pbJobWaitResult)(nil),          // 176: mcomp.v1.JobWaitResult
-	(*pbJobSelect)(nil),              // 177: mcomp.v1.JobSelect
-	(*pbJobSelectResult)(nil),        // 178: mcomp.v1.JobSelectResult
-	(*pbJobScan)(nil),                // 179: mcomp.v1.JobScan
-	(*pbJobScanResult)(nil),          // 180: mcomp.v1.JobScanResult
-	(*pbLogRead)(nil),                // 181: mcomp.v1.LogRead
-	(*pbLogReadResult)(nil),          // 182: mcomp.v1.LogReadResult
-	(*pbLogEntry)(nil),               // 183: mcomp.v1.LogEntry
-	(pbReasonCode)(0),                // 184: mcomp.v1.ReasonCode
-	(*pbStatusResult)(nil),           // 185: mcomp.v1.StatusResult
-	(pbMigrationMode)(0),             // 186: mcomp.v1.MigrationMode
-	(pbRestoreState)(0),              // 187: mcomp.v1.RestoreState
-	(*pbOperationCount)(nil),         // 188: mcomp.v1.OperationCount
+	(*pbRestore)(nil),                // 38: mcomp.v1.Restore
+	(*pbRestoreSpec)(nil),            // 39: mcomp.v1.RestoreSpec
+	(*pbRestoreTable)(nil),           // 40: mcomp.v1.RestoreTable
+	(*pbRestoreResult)(nil),          // 41: mcomp.v1.RestoreResult
+	(*pbListRegions)(nil),            // 42: mcomp.v1.ListRegions
+	(*pbListedRegion)(nil),           // 43: mcomp.v1.ListedRegion
+	(*pbListRegionsResult)(nil),      // 44: mcomp.v1.ListRegionsResult
+	(*pbRead)(nil),                   // 45: mcomp.v1.Read
+	(*pbReadResult)(nil),             // 46: mcomp.v1.ReadResult
+	(*pbWrite)(nil),                  // 47: mcomp.v1.Write
+	(*pbWriteResult)(nil),            // 48: mcomp.v1.WriteResult
+	(*pbWriteShared)(nil),            // 49: mcomp.v1.WriteShared
+	(*pbFetchAdd)(nil),               // 50: mcomp.v1.FetchAdd
+	(*pbFetchAddResult)(nil),         // 51: mcomp.v1.FetchAddResult
+	(*pbCompareAndSwap)(nil),         // 52: mcomp.v1.CompareAndSwap
+	(*pbCompareAndSwapResult)(nil),   // 53: mcomp.v1.CompareAndSwapResult
+	(*pbMulti)(nil),                  // 54: mcomp.v1.Multi
+	(*pbMultiResult)(nil),            // 55: mcomp.v1.MultiResult
+	(*pbRows)(nil),                   // 56: mcomp.v1.Rows
+	(*pbStatusQuery)(nil),            // 57: mcomp.v1.StatusQuery
+	(*pbReclaim)(nil),                // 58: mcomp.v1.Reclaim
+	(*pbReclaimResult)(nil),          // 59: mcomp.v1.ReclaimResult
+	(*pbClientsQuery)(nil),           // 60: mcomp.v1.ClientsQuery
+	(*pbClientsResult)(nil),          // 61: mcomp.v1.ClientsResult
+	(*pbConnectedClient)(nil),        // 62: mcomp.v1.ConnectedClient
+	(*pbTraffic)(nil),                // 63: mcomp.v1.Traffic
+	(*pbEndClients)(nil),             // 64: mcomp.v1.EndClients
+	(*pbEndClientsResult)(nil),       // 65: mcomp.v1.EndClientsResult
+	(*pbWrongNode)(nil),              // 66: mcomp.v1.WrongNode
+	(*pbRecover)(nil),                // 67: mcomp.v1.Recover
+	(*pbJournalMark)(nil),            // 68: mcomp.v1.JournalMark
+	(*pbRecoverResult)(nil),          // 69: mcomp.v1.RecoverResult
+	(*pbEndCopies)(nil),              // 70: mcomp.v1.EndCopies
+	(*pbEndCopiesResult)(nil),        // 71: mcomp.v1.EndCopiesResult
+	(*pbCompareCopies)(nil),          // 72: mcomp.v1.CompareCopies
+	(*pbCompareCopiesResult)(nil),    // 73: mcomp.v1.CompareCopiesResult
+	(*pbRestoreBegin)(nil),           // 74: mcomp.v1.RestoreBegin
+	(*pbRestoreBeginResult)(nil),     // 75: mcomp.v1.RestoreBeginResult
+	(*pbRestoreData)(nil),            // 76: mcomp.v1.RestoreData
+	(*pbRestoreDataResult)(nil),      // 77: mcomp.v1.RestoreDataResult
+	(*pbRestoreEnd)(nil),             // 78: mcomp.v1.RestoreEnd
+	(*pbRestoreEndResult)(nil),       // 79: mcomp.v1.RestoreEndResult
+	(*pbOpenSession)(nil),            // 80: mcomp.v1.OpenSession
+	(*pbOpenSessionResult)(nil),      // 81: mcomp.v1.OpenSessionResult
+	(*pbCloseSession)(nil),           // 82: mcomp.v1.CloseSession
+	(*pbCloseSessionResult)(nil),     // 83: mcomp.v1.CloseSessionResult
+	(*pbTransactionId)(nil),          // 84: mcomp.v1.TransactionId
+	(*pbParticipant)(nil),            // 85: mcomp.v1.Participant
+	(*pbCompare)(nil),                // 86: mcomp.v1.Compare
+	(*pbItems)(nil),                  // 87: mcomp.v1.Items
+	(*pbExecute)(nil),                // 88: mcomp.v1.Execute
+	(*pbPrepare)(nil),                // 89: mcomp.v1.Prepare
+	(*pbDecide)(nil),                 // 90: mcomp.v1.Decide
+	(*pbResolve)(nil),                // 91: mcomp.v1.Resolve
+	(*pbTransactionResult)(nil),      // 92: mcomp.v1.TransactionResult
+	(*pbUpdate)(nil),                 // 93: mcomp.v1.Update
+	(*pbRowUpdate)(nil),              // 94: mcomp.v1.RowUpdate
+	(*pbReduce)(nil),                 // 95: mcomp.v1.Reduce
+	(*pbReduceResult)(nil),           // 96: mcomp.v1.ReduceResult
+	(*pbListTransactions)(nil),       // 97: mcomp.v1.ListTransactions
+	(*pbPreparedTransaction)(nil),    // 98: mcomp.v1.PreparedTransaction
+	(*pbListTransactionsResult)(nil), // 99: mcomp.v1.ListTransactionsResult
+	(*pbMapQuery)(nil),               // 100: mcomp.v1.MapQuery
+	(*pbMapResult)(nil),              // 101: mcomp.v1.MapResult
+	(*pbWatch)(nil),                  // 102: mcomp.v1.Watch
+	(*pbWatchResult)(nil),            // 103: mcomp.v1.WatchResult
+	(*pbWatchedPage)(nil),            // 104: mcomp.v1.WatchedPage
+	(*pbStatsQuery)(nil),             // 105: mcomp.v1.StatsQuery
+	(*pbStatsResult)(nil),            // 106: mcomp.v1.StatsResult
+	(*pbOperationStats)(nil),         // 107: mcomp.v1.OperationStats
+	(*pbDiagnose)(nil),               // 108: mcomp.v1.Diagnose
+	(*pbDiagnoseResult)(nil),         // 109: mcomp.v1.DiagnoseResult
+	(*pbPeerState)(nil),              // 110: mcomp.v1.PeerState
+	(*pbTake)(nil),                   // 111: mcomp.v1.Take
+	(*pbTakeResult)(nil),             // 112: mcomp.v1.TakeResult
+	(*pbRelease)(nil),                // 113: mcomp.v1.Release
+	(*pbReleaseResult)(nil),          // 114: mcomp.v1.ReleaseResult
+	(*pbKeepOwner)(nil),              // 115: mcomp.v1.KeepOwner
+	(*pbKeepOwnerResult)(nil),        // 116: mcomp.v1.KeepOwnerResult
+	(*pbHolders)(nil),                // 117: mcomp.v1.Holders
+	(*pbHoldersResult)(nil),          // 118: mcomp.v1.HoldersResult
+	(*pbWaiter)(nil),                 // 119: mcomp.v1.Waiter
+	(*pbHolder)(nil),                 // 120: mcomp.v1.Holder
+	(*pbPart)(nil),                   // 121: mcomp.v1.Part
+	(*pbValue)(nil),                  // 122: mcomp.v1.Value
+	(*pbOpenPart)(nil),               // 123: mcomp.v1.OpenPart
+	(*pbMaintenance)(nil),            // 124: mcomp.v1.Maintenance
+	(*pbMaintenanceResult)(nil),      // 125: mcomp.v1.MaintenanceResult
+	(*pbDictOptions)(nil),            // 126: mcomp.v1.DictOptions
+	(*pbJobOptions)(nil),             // 127: mcomp.v1.JobOptions
+	(*pbLogOptions)(nil),             // 128: mcomp.v1.LogOptions
+	(*pbOpenPartResult)(nil),         // 129: mcomp.v1.OpenPartResult
+	(*pbDictState)(nil),              // 130: mcomp.v1.DictState
+	(*pbJobState)(nil),               // 131: mcomp.v1.JobState
+	(*pbLogState)(nil),               // 132: mcomp.v1.LogState
+	(*pbStep)(nil),                   // 133: mcomp.v1.Step
+	(*pbDictPut)(nil),                // 134: mcomp.v1.DictPut
+	(*pbDictRemove)(nil),             // 135: mcomp.v1.DictRemove
+	(*pbDictAdd)(nil),                // 136: mcomp.v1.DictAdd
+	(*pbDictAllow)(nil),              // 137: mcomp.v1.DictAllow
+	(*pbDictRenew)(nil),              // 138: mcomp.v1.DictRenew
+	(*pbDictCheck)(nil),              // 139: mcomp.v1.DictCheck
+	(*pbDictClear)(nil),              // 140: mcomp.v1.DictClear
+	(*pbJobPut)(nil),                 // 141: mcomp.v1.JobPut
+	(*pbJobPutUnique)(nil),           // 142: mcomp.v1.JobPutUnique
+	(*pbJobCancel)(nil),              // 143: mcomp.v1.JobCancel
+	(*pbJobClear)(nil),               // 144: mcomp.v1.JobClear
+	(*pbJobTake)(nil),                // 145: mcomp.v1.JobTake
+	(*pbJobKeep)(nil),                // 146: mcomp.v1.JobKeep
+	(*pbJobDone)(nil),                // 147: mcomp.v1.JobDone
+	(*pbJobRetry)(nil),               // 148: mcomp.v1.JobRetry
+	(*pbLogAppend)(nil),              // 149: mcomp.v1.LogAppend
+	(*pbStepResult)(nil),             // 150: mcomp.v1.StepResult
+	(*pbAllowance)(nil),              // 151: mcomp.v1.Allowance
+	(*pbDictEntry)(nil),              // 152: mcomp.v1.DictEntry
+	(*pbDictGet)(nil),                // 153: mcomp.v1.DictGet
+	(*pbDictGetResult)(nil),          // 154: mcomp.v1.DictGetResult
+	(*pbDictScan)(nil),               // 155: mcomp.v1.DictScan
+	(*pbDictScanResult)(nil),         // 156: mcomp.v1.DictScanResult
+	(*pbDictGetMany)(nil),            // 157: mcomp.v1.DictGetMany
+	(*pbDictGetManyResult)(nil),      // 158: mcomp.v1.DictGetManyResult
+	(*pbDictPutMany)(nil),            // 159: mcomp.v1.DictPutMany
+	(*pbDictItem)(nil),               // 160: mcomp.v1.DictItem
+	(*pbDictRemoveMany)(nil),         // 161: mcomp.v1.DictRemoveMany
+	(*pbDictBatchResult)(nil),        // 162: mcomp.v1.DictBatchResult
+	(*pbDictPeek)(nil),               // 163: mcomp.v1.DictPeek
+	(*pbTableFormat)(nil),            // 164: mcomp.v1.TableFormat
+	(*pbTableOptions)(nil),           // 165: mcomp.v1.TableOptions
+	(*pbTableIds)(nil),               // 166: mcomp.v1.TableIds
+	(*pbTableGather)(nil),            // 167: mcomp.v1.TableGather
+	(*pbTableGatherResult)(nil),      // 168: mcomp.v1.TableGatherResult
+	(*pbTableStep)(nil),              // 169: mcomp.v1.TableStep
+	(*pbTableChange)(nil),            // 170: mcomp.v1.TableChange
+	(*pbTableSlice)(nil),             // 171: mcomp.v1.TableSlice
+	(*pbTableSearch)(nil),            // 172: mcomp.v1.TableSearch
+	(*pbTableSearchResult)(nil),      // 173: mcomp.v1.TableSearchResult
+	(*pbTableScan)(nil),              // 174: mcomp.v1.TableScan
+	(*pbTableScanResult)(nil),        // 175: mcomp.v1.TableScanResult
+	(*pbJob)(nil),                    // 176: mcomp.v1.Job
+	(*pbJobGet)(nil),                 // 177: mcomp.v1.JobGet
+	(*pbJobGetResult)(nil),           // 178: mcomp.v1.JobGetResult
+	(*pbJobWait)(nil),                // 179: mcomp.v1.JobWait
+	(*pbJobWaitResult)(nil),          // 180: mcomp.v1.JobWaitResult
+	(*pbJobSelect)(nil),              // 181: mcomp.v1.JobSelect
+	(*pbJobSelectResult)(nil),        // 182: mcomp.v1.JobSelectResult
+	(*pbJobScan)(nil),                // 183: mcomp.v1.JobScan
+	(*pbJobScanResult)(nil),          // 184: mcomp.v1.JobScanResult
+	(*pbLogRead)(nil),                // 185: mcomp.v1.LogRead
+	(*pbLogReadResult)(nil),          // 186: mcomp.v1.LogReadResult
+	(*pbLogEntry)(nil),               // 187: mcomp.v1.LogEntry
+	(pbReasonCode)(0),                // 188: mcomp.v1.ReasonCode
+	(*pbStatusResult)(nil),           // 189: mcomp.v1.StatusResult
+	(pbMigrationMode)(0),             // 190: mcomp.v1.MigrationMode
+	(pbRestoreState)(0),              // 191: mcomp.v1.RestoreState
+	(*pbOperationCount)(nil),         // 192: mcomp.v1.OperationCount
 }
 var file_mcomp_mcomp_proto_depIdxs = []int32{
 	18,  // 0: mcomp.v1.Request.hello:type_name -> mcomp.v1.Hello
-	41,  // 1: mcomp.v1.Request.read:type_name -> mcomp.v1.Read
-	43,  // 2: mcomp.v1.Request.write:type_name -> mcomp.v1.Write
-	46,  // 3: mcomp.v1.Request.fetch_add:type_name -> mcomp.v1.FetchAdd
-	48,  // 4: mcomp.v1.Request.compare_and_swap:type_name -> mcomp.v1.CompareAndSwap
-	50,  // 5: mcomp.v1.Request.multi:type_name -> mcomp.v1.Multi
-	53,  // 6: mcomp.v1.Request.status:type_name -> mcomp.v1.StatusQuery
-	70,  // 7: mcomp.v1.Request.restore_begin:type_name -> mcomp.v1.RestoreBegin
-	72,  // 8: mcomp.v1.Request.restore_data:type_name -> mcomp.v1.RestoreData
-	74,  // 9: mcomp.v1.Request.restore_end:type_name -> mcomp.v1.RestoreEnd
-	70,  // 10: mcomp.v1.Request.restore_lost:type_name -> mcomp.v1.RestoreBegin
-	66,  // 11: mcomp.v1.Request.end_copies:type_name -> mcomp.v1.EndCopies
+	45,  // 1: mcomp.v1.Request.read:type_name -> mcomp.v1.Read
+	47,  // 2: mcomp.v1.Request.write:type_name -> mcomp.v1.Write
+	50,  // 3: mcomp.v1.Request.fetch_add:type_name -> mcomp.v1.FetchAdd
+	52,  // 4: mcomp.v1.Request.compare_and_swap:type_name -> mcomp.v1.CompareAndSwap
+	54,  // 5: mcomp.v1.Request.multi:type_name -> mcomp.v1.Multi
+	57,  // 6: mcomp.v1.Request.status:type_name -> mcomp.v1.StatusQuery
+	74,  // 7: mcomp.v1.Request.restore_begin:type_name -> mcomp.v1.RestoreBegin
+	76,  // 8: mcomp.v1.Request.restore_data:type_name -> mcomp.v1.RestoreData
+	78,  // 9: mcomp.v1.Request.restore_end:type_name -> mcomp.v1.RestoreEnd
+	74,  // 10: mcomp.v1.Request.restore_lost:type_name -> mcomp.v1.RestoreBegin
+	70,  // 11: mcomp.v1.Request.end_copies:type_name -> mcomp.v1.EndCopies
 	22,  // 12: mcomp.v1.Request.new_region_epoch:type_name -> mcomp.v1.NewRegionEpoch
-	68,  // 13: mcomp.v1.Request.compare_copies:type_name -> mcomp.v1.CompareCopies
-	54,  // 14: mcomp.v1.Request.reclaim:type_name -> mcomp.v1.Reclaim
-	76,  // 15: mcomp.v1.Request.open_session:type_name -> mcomp.v1.OpenSession
-	78,  // 16: mcomp.v1.Request.close_session:type_name -> mcomp.v1.CloseSession
-	84,  // 17: mcomp.v1.Request.execute:type_name -> mcomp.v1.Execute
-	85,  // 18: mcomp.v1.Request.prepare:type_name -> mcomp.v1.Prepare
-	86,  // 19: mcomp.v1.Request.decide:type_name -> mcomp.v1.Decide
-	87,  // 20: mcomp.v1.Request.resolve:type_name -> mcomp.v1.Resolve
-	93,  // 21: mcomp.v1.Request.list_transactions:type_name -> mcomp.v1.ListTransactions
-	96,  // 22: mcomp.v1.Request.map:type_name -> mcomp.v1.MapQuery
-	98,  // 23: mcomp.v1.Request.watch:type_name -> mcomp.v1.Watch
-	101, // 24: mcomp.v1.Request.stats:type_name -> mcomp.v1.StatsQuery
-	104, // 25: mcomp.v1.Request.diagnose:type_name -> mcomp.v1.Diagnose
-	63,  // 26: mcomp.v1.Request.recover:type_name -> mcomp.v1.Recover
-	107, // 27: mcomp.v1.Request.take:type_name -> mcomp.v1.Take
-	109, // 28: mcomp.v1.Request.release:type_name -> mcomp.v1.Release
-	111, // 29: mcomp.v1.Request.keep_owner:type_name -> mcomp.v1.KeepOwner
-	113, // 30: mcomp.v1.Request.holders:type_name -> mcomp.v1.Holders
-	56,  // 31: mcomp.v1.Request.clients:type_name -> mcomp.v1.ClientsQuery
-	60,  // 32: mcomp.v1.Request.end_clients:type_name -> mcomp.v1.EndClients
-	24,  // 33: mcomp.v1.Request.look_up:type_name -> mcomp.v1.LookUp
-	84,  // 34: mcomp.v1.Request.execute_steps:type_name -> mcomp.v1.Execute
-	119, // 35: mcomp.v1.Request.open_part:type_name -> mcomp.v1.OpenPart
-	149, // 36: mcomp.v1.Request.dict_get:type_name -> mcomp.v1.DictGet
-	151, // 37: mcomp.v1.Request.dict_scan:type_name -> mcomp.v1.DictScan
-	179, // 38: mcomp.v1.Request.job_scan:type_name -> mcomp.v1.JobScan
-	181, // 39: mcomp.v1.Request.log_read:type_name -> mcomp.v1.LogRead
-	85,  // 40: mcomp.v1.Request.prepare_steps:type_name -> mcomp.v1.Prepare
-	153, // 41: mcomp.v1.Request.dict_get_many:type_name -> mcomp.v1.DictGetMany
-	155, // 42: mcomp.v1.Request.dict_put_many:type_name -> mcomp.v1.DictPutMany
-	157, // 43: mcomp.v1.Request.dict_remove_many:type_name -> mcomp.v1.DictRemoveMany
-	159, // 44: mcomp.v1.Request.dict_peek:type_name -> mcomp.v1.DictPeek
-	173, // 45: mcomp.v1.Request.job_get:type_name -> mcomp.v1.JobGet
-	175, // 46: mcomp.v1.Request.job_wait:type_name -> mcomp.v1.JobWait
-	20,  // 47: mcomp.v1.Request.impersonate:type_name -> mcomp.v1.Impersonate
-	27,  // 48: mcomp.v1.Request.create_region:type_name -> mcomp.v1.CreateRegion
-	29,  // 49: mcomp.v1.Request.grow_region:type_name -> mcomp.v1.GrowRegion
-	31,  // 50: mcomp.v1.Request.drop_region:type_name -> mcomp.v1.DropRegion
-	33,  // 51: mcomp.v1.Request.check_name:type_name -> mcomp.v1.CheckName
-	35,  // 52: mcomp.v1.Request.quotas:type_name -> mcomp.v1.QuotaQuery
-	38,  // 53: mcomp.v1.Request.list_regions:type_name -> mcomp.v1.ListRegions
-	177, // 54: mcomp.v1.Request.job_select:type_name -> mcomp.v1.JobSelect
-	89,  // 55: mcomp.v1.Request.update:type_name -> mcomp.v1.Update
-	91,  // 56: mcomp.v1.Request.reduce:type_name -> mcomp.v1.Reduce
-	52,  // 57: mcomp.v1.Request.rows:type_name -> mcomp.v1.Rows
-	45,  // 58: mcomp.v1.Request.write_shared:type_name -> mcomp.v1.WriteShared
-	163, // 59: mcomp.v1.Request.table_gather:type_name -> mcomp.v1.TableGather
-	165, // 60: mcomp.v1.Request.table_step:type_name -> mcomp.v1.TableStep
-	168, // 61: mcomp.v1.Request.table_search:type_name -> mcomp.v1.TableSearch
-	170, // 62: mcomp.v1.Request.table_scan:type_name -> mcomp.v1.TableScan
-	168, // 63: mcomp.v1.Request.table_search_extended:type_name -> mcomp.v1.TableSearch
-	27,  // 64: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
-	27,  // 65: mcomp.v1.Request.create_tracking_table:type_name -> mcomp.v1.CreateRegion
-	0,   // 66: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
-	184, // 67: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
-	19,  // 68: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
-	42,  // 69: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
-	44,  // 70: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
-	47,  // 71: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
-	49,  // 72: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
-	51,  // 73: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
-	185, // 74: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
-	62,  // 75: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
-	71,  // 76: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
-	73,  // 77: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
-	75,  // 78: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
-	67,  // 79: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
-	23,  // 80: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
-	69,  // 81: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
-	55,  // 82: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
-	77,  // 83: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
-	79,  // 84: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
-	88,  // 85: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
-	95,  // 86: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
-	97,  // 87: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
-	99,  // 88: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
-	102, // 89: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
-	105, // 90: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
-	65,  // 91: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
-	108, // 92: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
-	110, // 93: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
-	112, // 94: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
-	114, // 95: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
-	57,  // 96: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
-	61,  // 97: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
-	25,  // 98: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
-	125, // 99: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
-	150, // 100: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
-	152, // 101: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
-	180, // 102: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
-	182, // 103: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
-	154, // 104: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
-	158, // 105: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
-	158, // 106: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
-	147, // 107: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
-	174, // 108: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
-	176, // 109: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
-	21,  // 110: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
-	28,  // 111: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
-	30,  // 112: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
-	32,  // 113: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
-	34,  // 114: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
-	37,  // 115: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
-	40,  // 116: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
-	178, // 117: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
-	92,  // 118: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
-	164, // 119: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
-	169, // 120: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
-	171, // 121: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
-	169, // 122: mcomp.v1.Response.table_search_extended:type_name -> mcomp.v1.TableSearchResult
-	1,   // 123: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
-	186, // 124: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
-	39,  // 125: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
-	26,  // 126: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
-	26,  // 127: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
-	26,  // 128: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
-	26,  // 129: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
-	26,  // 130: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
-	26,  // 131: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
-	36,  // 132: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
-	39,  // 133: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
-	80,  // 134: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
-	41,  // 135: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
-	43,  // 136: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
-	58,  // 137: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
-	59,  // 138: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
-	59,  // 139: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
-	5,   // 140: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
-	187, // 141: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
-	64,  // 142: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
-	184, // 143: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
-	6,   // 144: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
-	7,   // 145: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
-	80,  // 146: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
-	82,  // 147: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
-	41,  // 148: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
-	43,  // 149: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
-	46,  // 150: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
-	129, // 151: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
-	80,  // 152: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
-	83,  // 153: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
-	80,  // 154: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
-	83,  // 155: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
-	81,  // 156: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
-	80,  // 157: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
-	80,  // 158: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
-	80,  // 159: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
-	8,   // 160: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
-	9,   // 161: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
-	8,   // 162: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
-	146, // 163: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
-	3,   // 164: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
-	80,  // 165: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
-	90,  // 166: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
-	10,  // 167: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
-	2,   // 168: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
-	2,   // 169: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
-	11,  // 170: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
-	2,   // 171: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
-	80,  // 172: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
-	94,  // 173: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
-	100, // 174: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
-	103, // 175: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
-	188, // 176: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
-	106, // 177: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
-	116, // 178: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
-	115, // 179: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
-	117, // 180: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
-	122, // 181: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
-	123, // 182: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
-	124, // 183: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
-	120, // 184: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
-	161, // 185: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
-	126, // 186: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
-	127, // 187: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
-	128, // 188: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
-	121, // 189: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
-	160, // 190: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
-	122, // 191: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
-	123, // 192: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
-	117, // 193: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
-	130, // 194: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
-	131, // 195: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
-	132, // 196: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
-	133, // 197: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
-	134, // 198: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
-	135, // 199: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
-	137, // 200: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
-	141, // 201: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
-	142, // 202: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
-	143, // 203: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
-	144, // 204: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
-	145, // 205: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
-	133, // 206: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
-	130, // 207: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
-	132, // 208: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
-	136, // 209: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
-	138, // 210: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
-	139, // 211: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
-	140, // 212: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
-	118, // 213: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
-	118, // 214: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
-	118, // 215: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
-	118, // 216: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
-	148, // 217: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
-	118, // 218: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
-	147, // 219: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
-	172, // 220: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
-	118, // 221: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
-	117, // 222: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
-	148, // 223: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
-	117, // 224: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
-	148, // 225: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
-	117, // 226: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
-	148, // 227: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
-	117, // 228: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
-	156, // 229: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
-	118, // 230: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
-	117, // 231: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
-	117, // 232: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
-	133, // 233: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
-	12,  // 234: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
-	13,  // 235: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
-	14,  // 236: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
-	160, // 237: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
-	122, // 238: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
-	117, // 239: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
-	162, // 240: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
-	80,  // 241: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
-	166, // 242: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
-	162, // 243: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
-	15,  // 244: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
-	117, // 245: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
-	167, // 246: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
-	167, // 247: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
-	118, // 248: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
-	4,   // 249: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
-	117, // 250: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
-	172, // 251: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
-	117, // 252: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
-	117, // 253: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
-	117, // 254: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
-	172, // 255: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
-	117, // 256: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
-	183, // 257: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
-	118, // 258: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
-	259, // [259:259] is the sub-list for method output_type
-	259, // [259:259] is the sub-list for method input_type
-	259, // [259:259] is the sub-list for extension type_name
-	259, // [259:259] is the sub-list for extension extendee
-	0,   // [0:259] is the sub-list for field type_name
+	72,  // 13: mcomp.v1.Request.compare_copies:type_name -> mcomp.v1.CompareCopies
+	58,  // 14: mcomp.v1.Request.reclaim:type_name -> mcomp.v1.Reclaim
+	38,  // 15: mcomp.v1.Request.restore:type_name -> mcomp.v1.Restore
+	80,  // 16: mcomp.v1.Request.open_session:type_name -> mcomp.v1.OpenSession
+	82,  // 17: mcomp.v1.Request.close_session:type_name -> mcomp.v1.CloseSession
+	88,  // 18: mcomp.v1.Request.execute:type_name -> mcomp.v1.Execute
+	89,  // 19: mcomp.v1.Request.prepare:type_name -> mcomp.v1.Prepare
+	90,  // 20: mcomp.v1.Request.decide:type_name -> mcomp.v1.Decide
+	91,  // 21: mcomp.v1.Request.resolve:type_name -> mcomp.v1.Resolve
+	97,  // 22: mcomp.v1.Request.list_transactions:type_name -> mcomp.v1.ListTransactions
+	100, // 23: mcomp.v1.Request.map:type_name -> mcomp.v1.MapQuery
+	102, // 24: mcomp.v1.Request.watch:type_name -> mcomp.v1.Watch
+	105, // 25: mcomp.v1.Request.stats:type_name -> mcomp.v1.StatsQuery
+	108, // 26: mcomp.v1.Request.diagnose:type_name -> mcomp.v1.Diagnose
+	67,  // 27: mcomp.v1.Request.recover:type_name -> mcomp.v1.Recover
+	111, // 28: mcomp.v1.Request.take:type_name -> mcomp.v1.Take
+	113, // 29: mcomp.v1.Request.release:type_name -> mcomp.v1.Release
+	115, // 30: mcomp.v1.Request.keep_owner:type_name -> mcomp.v1.KeepOwner
+	117, // 31: mcomp.v1.Request.holders:type_name -> mcomp.v1.Holders
+	60,  // 32: mcomp.v1.Request.clients:type_name -> mcomp.v1.ClientsQuery
+	64,  // 33: mcomp.v1.Request.end_clients:type_name -> mcomp.v1.EndClients
+	24,  // 34: mcomp.v1.Request.look_up:type_name -> mcomp.v1.LookUp
+	88,  // 35: mcomp.v1.Request.execute_steps:type_name -> mcomp.v1.Execute
+	123, // 36: mcomp.v1.Request.open_part:type_name -> mcomp.v1.OpenPart
+	153, // 37: mcomp.v1.Request.dict_get:type_name -> mcomp.v1.DictGet
+	155, // 38: mcomp.v1.Request.dict_scan:type_name -> mcomp.v1.DictScan
+	183, // 39: mcomp.v1.Request.job_scan:type_name -> mcomp.v1.JobScan
+	185, // 40: mcomp.v1.Request.log_read:type_name -> mcomp.v1.LogRead
+	89,  // 41: mcomp.v1.Request.prepare_steps:type_name -> mcomp.v1.Prepare
+	157, // 42: mcomp.v1.Request.dict_get_many:type_name -> mcomp.v1.DictGetMany
+	159, // 43: mcomp.v1.Request.dict_put_many:type_name -> mcomp.v1.DictPutMany
+	161, // 44: mcomp.v1.Request.dict_remove_many:type_name -> mcomp.v1.DictRemoveMany
+	163, // 45: mcomp.v1.Request.dict_peek:type_name -> mcomp.v1.DictPeek
+	177, // 46: mcomp.v1.Request.job_get:type_name -> mcomp.v1.JobGet
+	179, // 47: mcomp.v1.Request.job_wait:type_name -> mcomp.v1.JobWait
+	20,  // 48: mcomp.v1.Request.impersonate:type_name -> mcomp.v1.Impersonate
+	27,  // 49: mcomp.v1.Request.create_region:type_name -> mcomp.v1.CreateRegion
+	29,  // 50: mcomp.v1.Request.grow_region:type_name -> mcomp.v1.GrowRegion
+	31,  // 51: mcomp.v1.Request.drop_region:type_name -> mcomp.v1.DropRegion
+	33,  // 52: mcomp.v1.Request.check_name:type_name -> mcomp.v1.CheckName
+	35,  // 53: mcomp.v1.Request.quotas:type_name -> mcomp.v1.QuotaQuery
+	42,  // 54: mcomp.v1.Request.list_regions:type_name -> mcomp.v1.ListRegions
+	181, // 55: mcomp.v1.Request.job_select:type_name -> mcomp.v1.JobSelect
+	93,  // 56: mcomp.v1.Request.update:type_name -> mcomp.v1.Update
+	95,  // 57: mcomp.v1.Request.reduce:type_name -> mcomp.v1.Reduce
+	56,  // 58: mcomp.v1.Request.rows:type_name -> mcomp.v1.Rows
+	49,  // 59: mcomp.v1.Request.write_shared:type_name -> mcomp.v1.WriteShared
+	167, // 60: mcomp.v1.Request.table_gather:type_name -> mcomp.v1.TableGather
+	169, // 61: mcomp.v1.Request.table_step:type_name -> mcomp.v1.TableStep
+	172, // 62: mcomp.v1.Request.table_search:type_name -> mcomp.v1.TableSearch
+	174, // 63: mcomp.v1.Request.table_scan:type_name -> mcomp.v1.TableScan
+	172, // 64: mcomp.v1.Request.table_search_extended:type_name -> mcomp.v1.TableSearch
+	27,  // 65: mcomp.v1.Request.create_table:type_name -> mcomp.v1.CreateRegion
+	27,  // 66: mcomp.v1.Request.create_tracking_table:type_name -> mcomp.v1.CreateRegion
+	0,   // 67: mcomp.v1.Response.status:type_name -> mcomp.v1.Status
+	188, // 68: mcomp.v1.Response.reason:type_name -> mcomp.v1.ReasonCode
+	19,  // 69: mcomp.v1.Response.hello:type_name -> mcomp.v1.HelloResult
+	46,  // 70: mcomp.v1.Response.read:type_name -> mcomp.v1.ReadResult
+	48,  // 71: mcomp.v1.Response.write:type_name -> mcomp.v1.WriteResult
+	51,  // 72: mcomp.v1.Response.fetch_add:type_name -> mcomp.v1.FetchAddResult
+	53,  // 73: mcomp.v1.Response.compare_and_swap:type_name -> mcomp.v1.CompareAndSwapResult
+	55,  // 74: mcomp.v1.Response.multi:type_name -> mcomp.v1.MultiResult
+	189, // 75: mcomp.v1.Response.node_status:type_name -> mcomp.v1.StatusResult
+	66,  // 76: mcomp.v1.Response.wrong_node:type_name -> mcomp.v1.WrongNode
+	75,  // 77: mcomp.v1.Response.restore_begin:type_name -> mcomp.v1.RestoreBeginResult
+	77,  // 78: mcomp.v1.Response.restore_data:type_name -> mcomp.v1.RestoreDataResult
+	79,  // 79: mcomp.v1.Response.restore_end:type_name -> mcomp.v1.RestoreEndResult
+	71,  // 80: mcomp.v1.Response.end_copies:type_name -> mcomp.v1.EndCopiesResult
+	23,  // 81: mcomp.v1.Response.new_region_epoch:type_name -> mcomp.v1.NewRegionEpochResult
+	73,  // 82: mcomp.v1.Response.compare_copies:type_name -> mcomp.v1.CompareCopiesResult
+	59,  // 83: mcomp.v1.Response.reclaim:type_name -> mcomp.v1.ReclaimResult
+	41,  // 84: mcomp.v1.Response.restore:type_name -> mcomp.v1.RestoreResult
+	81,  // 85: mcomp.v1.Response.open_session:type_name -> mcomp.v1.OpenSessionResult
+	83,  // 86: mcomp.v1.Response.close_session:type_name -> mcomp.v1.CloseSessionResult
+	92,  // 87: mcomp.v1.Response.transaction:type_name -> mcomp.v1.TransactionResult
+	99,  // 88: mcomp.v1.Response.list_transactions:type_name -> mcomp.v1.ListTransactionsResult
+	101, // 89: mcomp.v1.Response.map:type_name -> mcomp.v1.MapResult
+	103, // 90: mcomp.v1.Response.watch:type_name -> mcomp.v1.WatchResult
+	106, // 91: mcomp.v1.Response.stats:type_name -> mcomp.v1.StatsResult
+	109, // 92: mcomp.v1.Response.diagnose:type_name -> mcomp.v1.DiagnoseResult
+	69,  // 93: mcomp.v1.Response.recover:type_name -> mcomp.v1.RecoverResult
+	112, // 94: mcomp.v1.Response.take:type_name -> mcomp.v1.TakeResult
+	114, // 95: mcomp.v1.Response.release:type_name -> mcomp.v1.ReleaseResult
+	116, // 96: mcomp.v1.Response.keep_owner:type_name -> mcomp.v1.KeepOwnerResult
+	118, // 97: mcomp.v1.Response.holders:type_name -> mcomp.v1.HoldersResult
+	61,  // 98: mcomp.v1.Response.clients:type_name -> mcomp.v1.ClientsResult
+	65,  // 99: mcomp.v1.Response.end_clients:type_name -> mcomp.v1.EndClientsResult
+	25,  // 100: mcomp.v1.Response.look_up:type_name -> mcomp.v1.LookUpResult
+	129, // 101: mcomp.v1.Response.open_part:type_name -> mcomp.v1.OpenPartResult
+	154, // 102: mcomp.v1.Response.dict_get:type_name -> mcomp.v1.DictGetResult
+	156, // 103: mcomp.v1.Response.dict_scan:type_name -> mcomp.v1.DictScanResult
+	184, // 104: mcomp.v1.Response.job_scan:type_name -> mcomp.v1.JobScanResult
+	186, // 105: mcomp.v1.Response.log_read:type_name -> mcomp.v1.LogReadResult
+	158, // 106: mcomp.v1.Response.dict_get_many:type_name -> mcomp.v1.DictGetManyResult
+	162, // 107: mcomp.v1.Response.dict_put_many:type_name -> mcomp.v1.DictBatchResult
+	162, // 108: mcomp.v1.Response.dict_remove_many:type_name -> mcomp.v1.DictBatchResult
+	151, // 109: mcomp.v1.Response.dict_peek:type_name -> mcomp.v1.Allowance
+	178, // 110: mcomp.v1.Response.job_get:type_name -> mcomp.v1.JobGetResult
+	180, // 111: mcomp.v1.Response.job_wait:type_name -> mcomp.v1.JobWaitResult
+	21,  // 112: mcomp.v1.Response.impersonate:type_name -> mcomp.v1.ImpersonateResult
+	28,  // 113: mcomp.v1.Response.create_region:type_name -> mcomp.v1.CreateRegionResult
+	30,  // 114: mcomp.v1.Response.grow_region:type_name -> mcomp.v1.GrowRegionResult
+	32,  // 115: mcomp.v1.Response.drop_region:type_name -> mcomp.v1.DropRegionResult
+	34,  // 116: mcomp.v1.Response.check_name:type_name -> mcomp.v1.CheckNameResult
+	37,  // 117: mcomp.v1.Response.quotas:type_name -> mcomp.v1.QuotaResult
+	44,  // 118: mcomp.v1.Response.list_regions:type_name -> mcomp.v1.ListRegionsResult
+	182, // 119: mcomp.v1.Response.job_select:type_name -> mcomp.v1.JobSelectResult
+	96,  // 120: mcomp.v1.Response.reduce:type_name -> mcomp.v1.ReduceResult
+	168, // 121: mcomp.v1.Response.table_gather:type_name -> mcomp.v1.TableGatherResult
+	173, // 122: mcomp.v1.Response.table_search:type_name -> mcomp.v1.TableSearchResult
+	175, // 123: mcomp.v1.Response.table_scan:type_name -> mcomp.v1.TableScanResult
+	173, // 124: mcomp.v1.Response.table_search_extended:type_name -> mcomp.v1.TableSearchResult
+	1,   // 125: mcomp.v1.Hello.end_use:type_name -> mcomp.v1.EndUse
+	190, // 126: mcomp.v1.HelloResult.migration:type_name -> mcomp.v1.MigrationMode
+	43,  // 127: mcomp.v1.LookUpResult.regions:type_name -> mcomp.v1.ListedRegion
+	26,  // 128: mcomp.v1.CreateRegion.first_part:type_name -> mcomp.v1.RegionKey
+	26,  // 129: mcomp.v1.GrowRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 130: mcomp.v1.DropRegion.region:type_name -> mcomp.v1.RegionKey
+	26,  // 131: mcomp.v1.DropRegion.cache:type_name -> mcomp.v1.RegionKey
+	26,  // 132: mcomp.v1.DropRegion.limiter:type_name -> mcomp.v1.RegionKey
+	26,  // 133: mcomp.v1.DropRegion.table:type_name -> mcomp.v1.RegionKey
+	36,  // 134: mcomp.v1.QuotaResult.users:type_name -> mcomp.v1.UserQuota
+	39,  // 135: mcomp.v1.Restore.prepare:type_name -> mcomp.v1.RestoreSpec
+	40,  // 136: mcomp.v1.RestoreSpec.tables:type_name -> mcomp.v1.RestoreTable
+	13,  // 137: mcomp.v1.RestoreSpec.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
+	0,   // 138: mcomp.v1.RestoreResult.status:type_name -> mcomp.v1.Status
+	43,  // 139: mcomp.v1.ListRegionsResult.regions:type_name -> mcomp.v1.ListedRegion
+	84,  // 140: mcomp.v1.WriteShared.id:type_name -> mcomp.v1.TransactionId
+	45,  // 141: mcomp.v1.Multi.reads:type_name -> mcomp.v1.Read
+	47,  // 142: mcomp.v1.Multi.writes:type_name -> mcomp.v1.Write
+	62,  // 143: mcomp.v1.ClientsResult.clients:type_name -> mcomp.v1.ConnectedClient
+	63,  // 144: mcomp.v1.ConnectedClient.total:type_name -> mcomp.v1.Traffic
+	63,  // 145: mcomp.v1.ConnectedClient.rate:type_name -> mcomp.v1.Traffic
+	5,   // 146: mcomp.v1.Recover.choice:type_name -> mcomp.v1.Recover.Choice
+	191, // 147: mcomp.v1.RecoverResult.restore_state:type_name -> mcomp.v1.RestoreState
+	68,  // 148: mcomp.v1.RecoverResult.mark:type_name -> mcomp.v1.JournalMark
+	188, // 149: mcomp.v1.RecoverResult.reason:type_name -> mcomp.v1.ReasonCode
+	6,   // 150: mcomp.v1.CompareCopies.keep:type_name -> mcomp.v1.CompareCopies.Keep
+	7,   // 151: mcomp.v1.RestoreEnd.phase:type_name -> mcomp.v1.RestoreEnd.Phase
+	84,  // 152: mcomp.v1.Participant.id:type_name -> mcomp.v1.TransactionId
+	86,  // 153: mcomp.v1.Items.compares:type_name -> mcomp.v1.Compare
+	45,  // 154: mcomp.v1.Items.reads:type_name -> mcomp.v1.Read
+	47,  // 155: mcomp.v1.Items.writes:type_name -> mcomp.v1.Write
+	50,  // 156: mcomp.v1.Items.adds:type_name -> mcomp.v1.FetchAdd
+	133, // 157: mcomp.v1.Items.steps:type_name -> mcomp.v1.Step
+	84,  // 158: mcomp.v1.Execute.id:type_name -> mcomp.v1.TransactionId
+	87,  // 159: mcomp.v1.Execute.items:type_name -> mcomp.v1.Items
+	84,  // 160: mcomp.v1.Prepare.id:type_name -> mcomp.v1.TransactionId
+	87,  // 161: mcomp.v1.Prepare.items:type_name -> mcomp.v1.Items
+	85,  // 162: mcomp.v1.Prepare.participants:type_name -> mcomp.v1.Participant
+	84,  // 163: mcomp.v1.Decide.id:type_name -> mcomp.v1.TransactionId
+	84,  // 164: mcomp.v1.Decide.more:type_name -> mcomp.v1.TransactionId
+	84,  // 165: mcomp.v1.Resolve.id:type_name -> mcomp.v1.TransactionId
+	8,   // 166: mcomp.v1.TransactionResult.outcome:type_name -> mcomp.v1.TransactionResult.Outcome
+	9,   // 167: mcomp.v1.TransactionResult.reason:type_name -> mcomp.v1.TransactionResult.Reason
+	8,   // 168: mcomp.v1.TransactionResult.more:type_name -> mcomp.v1.TransactionResult.Outcome
+	150, // 169: mcomp.v1.TransactionResult.steps:type_name -> mcomp.v1.StepResult
+	3,   // 170: mcomp.v1.TransactionResult.refusal:type_name -> mcomp.v1.Refusal
+	84,  // 171: mcomp.v1.Update.id:type_name -> mcomp.v1.TransactionId
+	94,  // 172: mcomp.v1.Update.rows:type_name -> mcomp.v1.RowUpdate
+	10,  // 173: mcomp.v1.RowUpdate.operation:type_name -> mcomp.v1.RowUpdate.Operation
+	2,   // 174: mcomp.v1.RowUpdate.type:type_name -> mcomp.v1.NumberType
+	2,   // 175: mcomp.v1.RowUpdate.operand_type:type_name -> mcomp.v1.NumberType
+	11,  // 176: mcomp.v1.Reduce.operation:type_name -> mcomp.v1.Reduce.Operation
+	2,   // 177: mcomp.v1.Reduce.type:type_name -> mcomp.v1.NumberType
+	84,  // 178: mcomp.v1.PreparedTransaction.id:type_name -> mcomp.v1.TransactionId
+	98,  // 179: mcomp.v1.ListTransactionsResult.transactions:type_name -> mcomp.v1.PreparedTransaction
+	104, // 180: mcomp.v1.WatchResult.pages:type_name -> mcomp.v1.WatchedPage
+	107, // 181: mcomp.v1.StatsResult.operations:type_name -> mcomp.v1.OperationStats
+	192, // 182: mcomp.v1.OperationStats.count:type_name -> mcomp.v1.OperationCount
+	110, // 183: mcomp.v1.DiagnoseResult.peers:type_name -> mcomp.v1.PeerState
+	120, // 184: mcomp.v1.HoldersResult.holders:type_name -> mcomp.v1.Holder
+	119, // 185: mcomp.v1.HoldersResult.waiters:type_name -> mcomp.v1.Waiter
+	121, // 186: mcomp.v1.OpenPart.part:type_name -> mcomp.v1.Part
+	126, // 187: mcomp.v1.OpenPart.dict:type_name -> mcomp.v1.DictOptions
+	127, // 188: mcomp.v1.OpenPart.jobs:type_name -> mcomp.v1.JobOptions
+	128, // 189: mcomp.v1.OpenPart.log:type_name -> mcomp.v1.LogOptions
+	124, // 190: mcomp.v1.OpenPart.maintenance:type_name -> mcomp.v1.Maintenance
+	165, // 191: mcomp.v1.OpenPart.table:type_name -> mcomp.v1.TableOptions
+	130, // 192: mcomp.v1.OpenPartResult.dict:type_name -> mcomp.v1.DictState
+	131, // 193: mcomp.v1.OpenPartResult.jobs:type_name -> mcomp.v1.JobState
+	132, // 194: mcomp.v1.OpenPartResult.log:type_name -> mcomp.v1.LogState
+	125, // 195: mcomp.v1.OpenPartResult.maintenance:type_name -> mcomp.v1.MaintenanceResult
+	164, // 196: mcomp.v1.OpenPartResult.table:type_name -> mcomp.v1.TableFormat
+	126, // 197: mcomp.v1.DictState.options:type_name -> mcomp.v1.DictOptions
+	127, // 198: mcomp.v1.JobState.options:type_name -> mcomp.v1.JobOptions
+	121, // 199: mcomp.v1.Step.part:type_name -> mcomp.v1.Part
+	134, // 200: mcomp.v1.Step.dict_put:type_name -> mcomp.v1.DictPut
+	135, // 201: mcomp.v1.Step.dict_remove:type_name -> mcomp.v1.DictRemove
+	136, // 202: mcomp.v1.Step.dict_add:type_name -> mcomp.v1.DictAdd
+	137, // 203: mcomp.v1.Step.dict_allow:type_name -> mcomp.v1.DictAllow
+	138, // 204: mcomp.v1.Step.dict_renew:type_name -> mcomp.v1.DictRenew
+	139, // 205: mcomp.v1.Step.dict_check:type_name -> mcomp.v1.DictCheck
+	141, // 206: mcomp.v1.Step.job_put:type_name -> mcomp.v1.JobPut
+	145, // 207: mcomp.v1.Step.job_take:type_name -> mcomp.v1.JobTake
+	146, // 208: mcomp.v1.Step.job_keep:type_name -> mcomp.v1.JobKeep
+	147, // 209: mcomp.v1.Step.job_done:type_name -> mcomp.v1.JobDone
+	148, // 210: mcomp.v1.Step.job_retry:type_name -> mcomp.v1.JobRetry
+	149, // 211: mcomp.v1.Step.log_append:type_name -> mcomp.v1.LogAppend
+	137, // 212: mcomp.v1.Step.dict_allow_strict:type_name -> mcomp.v1.DictAllow
+	134, // 213: mcomp.v1.Step.dict_put_keep_expiry:type_name -> mcomp.v1.DictPut
+	136, // 214: mcomp.v1.Step.dict_add_if_present:type_name -> mcomp.v1.DictAdd
+	140, // 215: mcomp.v1.Step.dict_clear:type_name -> mcomp.v1.DictClear
+	142, // 216: mcomp.v1.Step.job_put_unique:type_name -> mcomp.v1.JobPutUnique
+	143, // 217: mcomp.v1.Step.job_cancel:type_name -> mcomp.v1.JobCancel
+	144, // 218: mcomp.v1.Step.job_clear:type_name -> mcomp.v1.JobClear
+	122, // 219: mcomp.v1.DictPut.value:type_name -> mcomp.v1.Value
+	122, // 220: mcomp.v1.JobPut.value:type_name -> mcomp.v1.Value
+	122, // 221: mcomp.v1.JobPutUnique.value:type_name -> mcomp.v1.Value
+	122, // 222: mcomp.v1.LogAppend.value:type_name -> mcomp.v1.Value
+	152, // 223: mcomp.v1.StepResult.entry:type_name -> mcomp.v1.DictEntry
+	122, // 224: mcomp.v1.StepResult.sum:type_name -> mcomp.v1.Value
+	151, // 225: mcomp.v1.StepResult.allowance:type_name -> mcomp.v1.Allowance
+	176, // 226: mcomp.v1.StepResult.jobs:type_name -> mcomp.v1.Job
+	122, // 227: mcomp.v1.DictEntry.value:type_name -> mcomp.v1.Value
+	121, // 228: mcomp.v1.DictGet.part:type_name -> mcomp.v1.Part
+	152, // 229: mcomp.v1.DictGetResult.entry:type_name -> mcomp.v1.DictEntry
+	121, // 230: mcomp.v1.DictScan.part:type_name -> mcomp.v1.Part
+	152, // 231: mcomp.v1.DictScanResult.entries:type_name -> mcomp.v1.DictEntry
+	121, // 232: mcomp.v1.DictGetMany.part:type_name -> mcomp.v1.Part
+	152, // 233: mcomp.v1.DictGetManyResult.entries:type_name -> mcomp.v1.DictEntry
+	121, // 234: mcomp.v1.DictPutMany.part:type_name -> mcomp.v1.Part
+	160, // 235: mcomp.v1.DictPutMany.items:type_name -> mcomp.v1.DictItem
+	122, // 236: mcomp.v1.DictItem.value:type_name -> mcomp.v1.Value
+	121, // 237: mcomp.v1.DictRemoveMany.part:type_name -> mcomp.v1.Part
+	121, // 238: mcomp.v1.DictPeek.part:type_name -> mcomp.v1.Part
+	137, // 239: mcomp.v1.DictPeek.allow:type_name -> mcomp.v1.DictAllow
+	12,  // 240: mcomp.v1.TableFormat.id_type:type_name -> mcomp.v1.TableFormat.IdType
+	13,  // 241: mcomp.v1.TableFormat.weight_type:type_name -> mcomp.v1.TableFormat.WeightType
+	14,  // 242: mcomp.v1.TableFormat.optimizer:type_name -> mcomp.v1.TableFormat.Optimizer
+	164, // 243: mcomp.v1.TableOptions.format:type_name -> mcomp.v1.TableFormat
+	126, // 244: mcomp.v1.TableOptions.dict:type_name -> mcomp.v1.DictOptions
+	121, // 245: mcomp.v1.TableIds.parts:type_name -> mcomp.v1.Part
+	166, // 246: mcomp.v1.TableGather.ids:type_name -> mcomp.v1.TableIds
+	84,  // 247: mcomp.v1.TableStep.id:type_name -> mcomp.v1.TransactionId
+	170, // 248: mcomp.v1.TableStep.change:type_name -> mcomp.v1.TableChange
+	166, // 249: mcomp.v1.TableChange.ids:type_name -> mcomp.v1.TableIds
+	15,  // 250: mcomp.v1.TableChange.operation:type_name -> mcomp.v1.TableChange.Operation
+	121, // 251: mcomp.v1.TableSlice.part:type_name -> mcomp.v1.Part
+	171, // 252: mcomp.v1.TableSearch.slice:type_name -> mcomp.v1.TableSlice
+	171, // 253: mcomp.v1.TableScan.slice:type_name -> mcomp.v1.TableSlice
+	122, // 254: mcomp.v1.Job.value:type_name -> mcomp.v1.Value
+	4,   // 255: mcomp.v1.Job.phase:type_name -> mcomp.v1.JobPhase
+	121, // 256: mcomp.v1.JobGet.part:type_name -> mcomp.v1.Part
+	176, // 257: mcomp.v1.JobGetResult.job:type_name -> mcomp.v1.Job
+	121, // 258: mcomp.v1.JobWait.part:type_name -> mcomp.v1.Part
+	121, // 259: mcomp.v1.JobSelect.parts:type_name -> mcomp.v1.Part
+	121, // 260: mcomp.v1.JobScan.part:type_name -> mcomp.v1.Part
+	176, // 261: mcomp.v1.JobScanResult.jobs:type_name -> mcomp.v1.Job
+	121, // 262: mcomp.v1.LogRead.part:type_name -> mcomp.v1.Part
+	187, // 263: mcomp.v1.LogReadResult.entries:type_name -> mcomp.v1.LogEntry
+	122, // 264: mcomp.v1.LogEntry.value:type_name -> mcomp.v1.Value
+	265, // [265:265] is the sub-list for method output_type
+	265, // [265:265] is the sub-list for method input_type
+	265, // [265:265] is the sub-list for extension type_name
+	265, // [265:265] is the sub-list for extension extendee
+	0,   // [0:265] is the sub-list for field type_name
 }
 
 func init() { file_mcomp_mcomp_proto_init() }
@@ -16443,6 +16830,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbRequest_NewRegionEpoch)(nil),
 		(*pbRequest_CompareCopies)(nil),
 		(*pbRequest_Reclaim)(nil),
+		(*pbRequest_Restore)(nil),
 		(*pbRequest_OpenSession)(nil),
 		(*pbRequest_CloseSession)(nil),
 		(*pbRequest_Execute)(nil),
@@ -16511,6 +16899,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbResponse_NewRegionEpoch)(nil),
 		(*pbResponse_CompareCopies)(nil),
 		(*pbResponse_Reclaim)(nil),
+		(*pbResponse_Restore)(nil),
 		(*pbResponse_OpenSession)(nil),
 		(*pbResponse_CloseSession)(nil),
 		(*pbResponse_Transaction)(nil),
@@ -16552,7 +16941,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbResponse_TableScan)(nil),
 		(*pbResponse_TableSearchExtended)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[102].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[106].OneofWrappers = []any{
 		(*pbValue_Data)(nil),
 		(*pbValue_Text)(nil),
 		(*pbValue_Integer)(nil),
@@ -16560,7 +16949,7 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbValue_Json)(nil),
 		(*pbValue_LimitedUntil)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[113].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[117].OneofWrappers = []any{
 		(*pbStep_DictPut)(nil),
 		(*pbStep_DictRemove)(nil),
 		(*pbStep_DictAdd)(nil),
@@ -16581,20 +16970,20 @@ func file_mcomp_mcomp_proto_init() {
 		(*pbStep_JobCancel)(nil),
 		(*pbStep_JobClear)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[114].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[118].OneofWrappers = []any{
 		(*pbDictPut_IfAbsent)(nil),
 		(*pbDictPut_IfPresent)(nil),
 		(*pbDictPut_IfVersion)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[116].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[120].OneofWrappers = []any{
 		(*pbDictAdd_Integer)(nil),
 		(*pbDictAdd_Real)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[123].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[127].OneofWrappers = []any{
 		(*pbJobCancel_Number)(nil),
 		(*pbJobCancel_Key)(nil),
 	}
-	file_mcomp_mcomp_proto_msgTypes[157].OneofWrappers = []any{
+	file_mcomp_mcomp_proto_msgTypes[161].OneofWrappers = []any{
 		(*pbJobGet_Number)(nil),
 		(*pbJobGet_Key)(nil),
 	}
@@ -16606,7 +16995,7 @@ func file_mcomp_mcomp_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mcomp_mcomp_proto_rawDesc), len(file_mcomp_mcomp_proto_rawDesc)),
 			NumEnums:      16,
-			NumMessages:   168,
+			NumMessages:   172,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -17,16 +17,16 @@ const (
 	zerosMax      = 16 << 20 // maximum bytes zeroed by one message
 )
 
-// Restored is the result of RestoreSnapshot.
+// Restored is the result of RestoreSnapshot and RestoreGrid.
 type Restored struct {
 	StoredBytes        uint64 // bytes sent
 	ZeroedBytes        uint64 // bytes zeroed without being sent
 	FinishedEarlierRun bool   // an earlier call had loaded all nodes, and this one only made them resume serving
-	RegionsLost        string // why the regions lost their names when restored into a grid of another shape, or ""
+	RegionsLost        string // why a damaged region directory could not be moved into a grid of another shape, or ""
 }
 
 // RestoreSnapshot verifies a snapshot and replaces the entire contents of the grid with it. The snapshot may come from another grid if it fits; the remainder
-// of a larger grid is zeroed.
+// of a larger grid is zeroed. It fails with FailedPrecondition, and changes nothing, if a structure would have to move to fit on this grid's nodes.
 //
 // All nodes must be up. During the restore they reject other clients with Unavailable and take no snapshots. If the restore fails partway, the error says so,
 // and the nodes keep rejecting requests until it is run again.
@@ -161,10 +161,25 @@ func (r *restoreRun) moveRegions(g *Grid) *Error {
 		fail = d.decode(data)
 	}
 	if fail == nil {
-		r.patches, fail = d.relocate(g.Size(), g.config.SegmentSize)
+		if r.patches, fail = d.relocate(g.Size(), g.config.SegmentSize); fail != nil {
+			return fail
+		}
+		return checkStructuresFit(d, g.config.SegmentSize)
 	}
-	if fail != nil && fail.Status != NotFound {
+	if fail.Status != NotFound {
 		r.result.RegionsLost = fail.Text
+	}
+	return nil
+}
+
+// checkStructuresFit fails if a structure would extend across two nodes of this size.
+func checkStructuresFit(d *directory, segment uint64) *Error {
+	for i := range d.entries {
+		e := &d.entries[i]
+		if first, last := e.Address/segment, (e.end()-1)/segment; first != last && e.state == regionInUse && e.Type == "" && holdsStructure(e.Name) {
+			return failf(FailedPrecondition, "%s would extend from node %d to node %d, and be unusable: use 'mcomp snapshot restore', which moves it",
+				e.Name, first, last)
+		}
 	}
 	return nil
 }

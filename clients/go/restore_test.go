@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -112,6 +113,39 @@ func TestSnapshots(t *testing.T) {
 	}
 	if err != nil || !strings.Contains(warning, "is abandoned") {
 		t.Errorf("fetching an abandoned snapshot: warning %q, error %v", warning, err)
+	}
+}
+
+// writeArray writes a .npy file with one zero of four bytes, and returns its path.
+func writeArray(t *testing.T, dtype, shape string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "array.npy")
+	header := fmt.Sprintf("{'descr': '%s', 'fortran_order': False, 'shape': (%s), }", dtype, shape)
+	check(t, os.WriteFile(path, fmt.Appendf(nil, "\x93NUMPY\x01\x00\x76\x00%-117s\n\x00\x00\x00\x00", header), 0o600))
+	return path
+}
+
+// A node restores tables, or the whole grid, from a snapshot that the nodes have.
+func TestRestoreOnNode(t *testing.T) {
+	own, g := serveWith(t, `{"nodes": 2, "segment_size": "8MiB", "snapd": true}`)
+	ctx := patient(t)
+	own.do(t, "mcomp", "table", "load", "items", writeArray(t, "<i4", "1,"), writeArray(t, "<f4", "1, 1"))
+	name := takeSnapshot(t, g).Name
+	if rows, err := g.RestoreTables(ctx, name, Float16, TableToRestore{"items", "live"}); err != nil || len(rows) != 1 || rows[0] != 1 {
+		t.Errorf("publishing: %v, %v", rows, err)
+	}
+	if _, err := g.RestoreTables(ctx, name, 0); !errors.Is(err, InvalidArgument) {
+		t.Errorf("no tables: %v", err)
+	}
+	_, err := g.RestoreTables(ctx, name, 0, TableToRestore{Source: "missing"})
+	if fail, ok := errors.AsType[*Error](err); !ok || fail.Status != NotFound || !fail.Unchanged() {
+		t.Errorf("a missing table: %v", err)
+	}
+	if done, err := g.RestoreGrid(ctx, name); err != nil || done.StoredBytes == 0 {
+		t.Errorf("the whole grid: %+v, %v", done, err)
+	}
+	if _, err = g.Region(ctx, "dict/live"); !errors.Is(err, NotFound) {
+		t.Errorf("the newer table: %v", err)
 	}
 }
 

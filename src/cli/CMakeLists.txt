@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 mcomp_part(cli . admin array bench data dev doctor inspect machine output run snapshot snapshot/serve structures table web web/contents EXCEPT main.c
-  LINK mcomp_restore mcomp_client mcomp_snapclient mcomp_snapshot mcomp_journal mcomp_segment mcomp_link mcomp_daemon
+  LINK mcomp_restore_tables mcomp_restore mcomp_client mcomp_snapclient mcomp_snapshot mcomp_journal mcomp_segment mcomp_link mcomp_daemon
        PkgConfig::JANSSON PkgConfig::CURSES PkgConfig::PNG PkgConfig::MICROHTTPD m)
 set(page ${CMAKE_CURRENT_SOURCE_DIR}/web/page)
 file(GLOB page_files CONFIGURE_DEPENDS ${page}/*)

@@ -83,6 +83,9 @@ MUST_CHECK enum cli_exit cli_choose_grid(struct cli *cli, bool wants_file);
 /** Learn the configuration from the nodes at cli->connect, if that is set, once. From then on it is at cli->config_path. */
 MUST_CHECK enum cli_exit cli_connect(const struct cli *cli);
 
+/** Like cli_connect(), but prints nothing. Returns false if it fails. */
+bool cli_try_connect(const struct cli *cli);
+
 /** Loads the default file if MCOMP_URL has selected the grid, and the file lists all its addresses. Returns true if so, and the caller frees *file. */
 MUST_CHECK bool cli_load_matching_file(const struct cli *cli, struct config *file);
 

@@ -10,7 +10,7 @@
 #include "cli/snapshot/snapshot.h"
 #include "client/regions/handle.h"
 #include "client/regions/range.h"
-#include "core/regions/directory.h"
+#include "restore/stored_directory.h"
 
 /** Copies the region name without its "+OFFSET" suffix. */
 static void copy_region_name(const struct arg_place *place, char name[MCOMP_REGION_NAME_BYTES])
@@ -97,11 +97,6 @@ enum mcomp_status place_confirm(struct mcomp_region *region, uint64_t address, u
     return status == MCOMP_OK ? mcomp_region_address(region, offset, length, &address, error) : status;
 }
 
-static enum mcomp_status read_snapshot(void *self, uint64_t address, void *bytes, size_t length, struct err *err)
-{
-    return snapshot_reader_read(self, address, length, bytes, err);
-}
-
 /** If `name` is a dictionary, queue or log without its prefix, suggests the full region name in *err. */
 static void suggest_structure(const struct region_directory *directory, const char *name, struct err *err)
 {
@@ -119,17 +114,7 @@ static void suggest_structure(const struct region_directory *directory, const ch
 enum mcomp_status place_read_snapshot_directory(struct snapshot_reader *reader, struct region_directory *directory,
                                                 struct err *err)
 {
-    const Mcomp__Snapshot__V1__Header *header = snapshot_reader_header(reader);
-    struct region_source source = {snapshot_initial_nodes(header) * header->segment_size,
-                                   header->segment_size,
-                                   UINT64_MAX,
-                                   read_snapshot,
-                                   reader,
-                                   NULL};
-    enum mcomp_status status = region_directory_read(directory, &source, err);
-    if (status == MCOMP_OK)
-        region_directory_index(directory);
-    return status;
+    return stored_directory_read(reader, directory, err);
 }
 
 enum mcomp_status place_find_snapshot_region(struct snapshot_reader *reader, const char *name,

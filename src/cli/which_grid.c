@@ -10,6 +10,7 @@
 #include "cli/cli.h"
 #include "client/conn/default_grid.h"
 #include "client/conn/discover.h"
+#include "client/regions/directory_access.h"
 #include "config/config.h"
 #include "config/endpoint.h"
 #include "net/tls/files.h"
@@ -76,19 +77,30 @@ static enum mcomp_status discover(const struct cli *cli, char **text, struct mco
                                 : discover_config(&cli->url, &options, text, error);
 }
 
-enum cli_exit cli_connect(const struct cli *cli)
+static enum mcomp_status learn_config(const struct cli *cli, struct mcomp_error *error)
 {
     static bool connected;
-    struct mcomp_error error = {0};
     struct err err;
     char *text;
     if (!cli->connect || connected)
-        return CLI_DONE;
-    if (discover(cli, &text, &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
+        return MCOMP_OK;
+    const enum mcomp_status status = discover(cli, &text, error);
+    if (status != MCOMP_OK)
+        return status;
     connected = config_keep(DISCOVERED_PATH, text, &err) == MCOMP_OK;
     free(text);
-    return connected ? CLI_DONE : cli_fail_err(cli, &err);
+    return connected ? MCOMP_OK : region_set_error(&(struct region_call){.error = error}, &err);
+}
+
+enum cli_exit cli_connect(const struct cli *cli)
+{
+    struct mcomp_error error = {0};
+    return learn_config(cli, &error) == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+}
+
+bool cli_try_connect(const struct cli *cli)
+{
+    return learn_config(cli, &(struct mcomp_error){0}) == MCOMP_OK;
 }
 
 static const char *canonical_host(const struct config_endpoint *address)

@@ -4,6 +4,7 @@
 #include "base/time_units.h"
 #include "client/direct/direct_multi.h"
 #include "client/direct/direct_read.h"
+#include "client/in_server.h"
 #include "client/operation_functions.h"
 #include "client/queue.h"
 #include "client/structures/dict_operation.h"
@@ -79,13 +80,18 @@ static ALWAYS_INLINE enum mcomp_status run_call(struct mcomp *grid, struct submi
 enum mcomp_status call_sync(struct mcomp *grid, struct submission *submission, uint32_t timeout_ms, uint64_t *value,
                             struct mcomp_error *error)
 {
-    return run_call(grid, submission, NULL, timeout_ms, value, error);
+    return run_call(grid, submission, grid->cancel, timeout_ms, value, error);
 }
 
 enum mcomp_status call_sync_cancellable(struct mcomp *grid, struct submission *submission, const _Atomic bool *cancel,
                                         uint32_t timeout_ms, struct mcomp_error *error)
 {
     return run_call(grid, submission, cancel, timeout_ms, NULL, error);
+}
+
+void grid_set_cancel_flag(struct mcomp *grid, const _Atomic bool *cancel)
+{
+    grid->cancel = cancel;
 }
 
 struct call_group {
@@ -116,7 +122,9 @@ enum mcomp_status call_sync_all(struct mcomp *grid, struct submission *submissio
         group.pending += status == MCOMP_OK;
     }
     group.result.status = status;
-    if (group.pending > 0)
+    if (group.pending > 0 && grid->cancel)
+        queue_run_until_cancelled(queue, &group.result.done, grid->cancel);
+    else if (group.pending > 0)
         queue_run_until(queue, &group.result.done);
     pool_release(queue);
     return group.result.status;

@@ -62,6 +62,7 @@ struct mcomp {
     struct address_cache *_Atomic address_cache;
     struct locator *locator;       /* owned; finds nodes that have moved (locator.h) */
     struct grid_check *grid_check; /* owned; refuses nodes of other grids (grid_check.h) */
+    const _Atomic bool *cancel;    /* borrowed; see grid_set_cancel_flag(). Usually NULL */
     bool follows_server;           /* the handle is a server's, whose reloads update its addresses */
     /* opened by mcomp_open_processes(): skips Hello, which only a node's serving process accepts */
     bool targets_processes;

@@ -11,4 +11,7 @@ struct mcomp;
  *  Also lets it write into structures. */
 void grid_follow_server(struct mcomp *grid, const struct config *server);
 
+/** Makes the synchronous calls of a new handle fail with CANCELLED soon after another thread sets *cancel. */
+void grid_set_cancel_flag(struct mcomp *grid, const _Atomic bool *cancel);
+
 #endif

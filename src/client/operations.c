@@ -131,6 +131,7 @@ const struct operation operations[OP_COUNT] = {
                               .changes = true,
                               .may_repeat = true},
     [WIRE_OP_RESTORE_END] = QUERY("restore_end", RESTORE_END),
+    [WIRE_OP_RESTORE] = ALLOCATION("restore", RESTORE),
 
     [WIRE_OP_STATUS] = QUERY("status", STATUS),
     [WIRE_OP_LIST_TRANSACTIONS] = QUERY("list_transactions", LIST_TRANSACTIONS),

@@ -86,6 +86,7 @@ enum mcomp_status image_open(struct image *image, struct snapshot_reader *reader
         region_move_plan(&image->move, &old, segment_size * initial_nodes, segment_size, nodes - initial_nodes, err);
     if (status == MCOMP_OK)
         status = region_move_check_target(&image->move, &old, err);
+    image->lacks_space = status == MCOMP_FAILED_PRECONDITION || (status == MCOMP_OK && image->move.unplaced_name[0]);
     if (status == MCOMP_OK && image->move.unplaced_name[0])
         snprintf(image->problem, sizeof image->problem,
                  "the region %s cannot be used: it has to be on one node, and fits on none of them",

@@ -17,6 +17,7 @@ struct image {
     struct region_move move;
     struct overlay overlay;       /* applied after the move */
     bool file_is_damaged;         /* a read has failed because of the file */
+    bool lacks_space;             /* `problem` would not arise in a grid of the snapshot's shape */
     char problem[ERR_TEXT_BYTES]; /* describes regions that cannot be restored, or is empty */
 };
 

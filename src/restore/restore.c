@@ -510,6 +510,11 @@ static void open_resources(struct restore *restore)
                             restore->nodes, &err);
         restore->result->file_bad = status != MCOMP_OK && status != MCOMP_RESOURCE_EXHAUSTED;
     }
+    if (status == MCOMP_OK && restore->plan->needs_all_regions && restore->image.lacks_space)
+        status = err_set(&err, MCOMP_FAILED_PRECONDITION,
+                         "the snapshot needs larger nodes, such as its own with segment_size = %" PRIu64
+                         ". In this grid, %.300s",
+                         snapshot_reader_header(restore->plan->reader)->segment_size, restore->image.problem);
     if (status == MCOMP_OK && restore->plan->names)
         status = image_set_directory(&restore->image, restore->plan->names, &err);
     if (status != MCOMP_OK)

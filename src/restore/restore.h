@@ -42,6 +42,7 @@ struct restore_plan {
     const struct region_directory *names; /* borrowed; without a reader: the directory to start with, or NULL */
     const bool *only;                     /* borrowed; per node, true to restore it. NULL restores all nodes */
     bool lost;                            /* abort if a selected node still serves its data */
+    bool needs_all_regions;               /* fail instead of restoring regions that could not be used */
     bool follows_migrations;              /* needs `only`; put the structures' data where they are now (placement.h) */
     /* with follows_migrations: if a needed node does not respond, restore the bytes as they are, and warn */
     bool skips_silent_nodes;

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "base/test_defects.h"
+#include "config/patterns.h"
 
 #define MAGIC_PREFIX "mcomp" /* start of the header of every structure */
 
@@ -54,6 +55,26 @@ static enum mcomp_status detect_orphan(const struct placement *placement, const 
     *is_orphan = *is_orphan && earlier.dict.seed == part->dict.seed &&
                  !part_list_find_address(&placement->old_parts, part->entry.info.address);
     return status;
+}
+
+/** Corrects an entry copy that still has the temporary name of a restore, as version 0.9 left it when it renamed a
+ *  table or dictionary. The snapshot's parts with the same seed have the real name. */
+static void correct_temporary_name(const struct placement *placement, struct part *part)
+{
+    char name[MCOMP_REGION_NAME_BYTES];
+    struct err ignored;
+    if (!patterns_is_restore_name(part->base_name))
+        return;
+    const uint32_t number = region_parse_part_name(part->entry.info.name, NULL);
+    for (size_t i = 0; i < placement->old_parts.count; i++) {
+        const struct part *old = &placement->old_parts.items[i];
+        if (old->dict.seed != part->dict.seed || !dict_has_keys(&old->dict) || !dict_has_keys(&part->dict) ||
+            region_format_part_name(old->base_name, number, name, &ignored) != MCOMP_OK)
+            continue;
+        memcpy(part->entry.info.name, name, sizeof name);
+        memcpy(part->base_name, old->base_name, sizeof part->base_name);
+        return;
+    }
 }
 
 /** Returns true if the part's entry copy may be used. */
@@ -137,6 +158,8 @@ static enum mcomp_status add_candidate(const struct placement *placement, uint64
         status = detect_orphan(placement, &part, &is_orphan, err);
     if (status != MCOMP_OK || !found || is_orphan)
         return status;
+    if (part.has_copy)
+        correct_temporary_name(placement, &part);
     part.has_copy = part.has_copy && check_copy(placement, &part) && !DEFECT(NO_REPORT);
     if (!part.has_copy && !(old && adopt_old_entry(placement, old, &part)) && !invent_entry(placement, address, &part))
         return MCOMP_OK;

@@ -12,10 +12,10 @@ list(TRANSFORM recovery_client PREPEND recovery/)
 mcomp_part(recovery ${recovery_client} LINK mcomp_restore mcomp_daemon)
 
 mcomp_part(server . conn council gateway gateway/http2 gateway/methods gateway/methods/jobs gateway/methods/locks join journal locks migration
-    migration/reclaim monitor names names/directory pacing recovery replication request structures structures/long_value structures/table txn
+    migration/reclaim monitor names names/directory pacing recovery replication request restore_jobs structures structures/long_value structures/table txn
   EXCEPT main.c ${recovery_client}
   LINK mcomp_daemon mcomp_link mcomp_segment mcomp_journal mcomp_structures mcomp_tables mcomp_txn mcomp_locks mcomp_snapshot mcomp_recovery mcomp_council
-    mcomp_consensus mcomp_proof mcomp_client mcomp_snapclient mcomp_services PkgConfig::MICROHTTPD PkgConfig::NGHTTP2)
+    mcomp_consensus mcomp_proof mcomp_client mcomp_restore_tables mcomp_snapclient mcomp_services PkgConfig::MICROHTTPD PkgConfig::NGHTTP2)
 # protoc-c initializes a oneof whose first field is bytes with {0}.
 file(GLOB_RECURSE gateway_sources CONFIGURE_DEPENDS gateway/*.c)
 set_source_files_properties(${gateway_sources} PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)

@@ -45,6 +45,7 @@
 #include "server/replication/primary.h"
 #include "server/request/lock_service.h"
 #include "server/request/structure_map.h"
+#include "server/restore_jobs/restore_service.h"
 #include "server/snapshot_agent.h"
 #include "server/structures/job_queue.h"
 #include "server/structures/structure_count.h"
@@ -245,6 +246,8 @@ static enum mcomp_status start_threads(struct server *server, struct err *err)
         code = start_locks(server, err);
     if (code == MCOMP_OK)
         code = region_service_start(&server->node.regions, &server->node, server->side == COUNCIL_SECOND, server->listen_at, err);
+    if (code == MCOMP_OK)
+        code = restore_service_start(&server->node.restores, &server->node, server->side == COUNCIL_SECOND, server->listen_at, err);
     if (code != MCOMP_OK)
         return code;
     server->io = calloc(config->server.io_threads, sizeof(struct io_thread *));
@@ -492,9 +495,24 @@ enum mcomp_status server_start(struct server *server, struct err *err)
     return code;
 }
 
+/** Frees what the node knows about its regions and structures. */
+static void free_structure_state(struct node *node)
+{
+    name_fetcher_free(node->names);
+    migration_shared_close(node->migration);
+    structure_table_close(node->structures);
+    free(node->structure_map);
+    free(node->directory_map);
+    directory_cache_free(node->directory);
+    free(node->cache_reads);
+    free(node->count_cache);
+    free(node->job_caches);
+}
+
 void server_stop(struct server *server)
 {
     deadline_enter_wait("stopping recovery and snapshots");
+    restore_service_begin_stop(server->node.restores);
     region_service_begin_stop(server->node.regions);
     migration_thread_begin_stop(server->migration);
     feed_begin_stop(server->node.feed); /* no thread may wait for it for ever */
@@ -524,6 +542,7 @@ void server_stop(struct server *server)
     deadline_enter_wait("stopping migrations");
     migration_thread_stop(server->migration);
     deadline_enter_wait("stopping changes of regions");
+    restore_service_stop(server->node.restores);
     region_service_stop(server->node.regions);
     deadline_enter_wait("stopping the workers");
     workers_stop(server->workers);
@@ -541,15 +560,7 @@ void server_stop(struct server *server)
     oplog_close(server->node.oplog);
     deadline_enter_work("closing the journal and the memory");
     txn_sessions_close(server->node.sessions);
-    name_fetcher_free(server->node.names);
-    migration_shared_close(server->node.migration);
-    structure_table_close(server->node.structures);
-    free(server->node.structure_map);
-    free(server->node.directory_map);
-    directory_cache_free(server->node.directory);
-    free(server->node.cache_reads);
-    free(server->node.count_cache);
-    free(server->node.job_caches);
+    free_structure_state(&server->node);
     membership_detach();
     restore_gate_close(server->node.gate);
     /* not before: all threads that change the segment have ended */

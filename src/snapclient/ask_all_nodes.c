@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "snapclient/ask_all_nodes.h"
 
+#include <stdio.h>
+#include <string.h>
 #include <stdlib.h>
 
 #include "base/minmax.h"
@@ -132,4 +134,14 @@ void node_query_close(struct node_query *node, uint32_t nodes)
     node_query_reset(node, nodes);
     for (uint32_t i = 0; i < nodes; i++)
         exchange_close(&node[i].exchange);
+}
+
+void exchange_copy_nodes(struct config *copy, const struct config *config)
+{
+    snprintf(copy->path, sizeof copy->path, "mcomp.cfg");
+    memcpy(copy->grid, config->grid, sizeof copy->grid);
+    copy->segment_size = config->segment_size;
+    copy->nodes = config_node_count(config);
+    copy->node = config->node;
+    copy->address_table = config->address_table;
 }

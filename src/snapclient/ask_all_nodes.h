@@ -5,6 +5,10 @@
 
 #include "snapclient/exchange.h"
 
+/** Copies what is needed to reach the snapshot processes into a zeroed configuration, which then owns nothing. Its
+ *  node count is fixed even if nodes join, so that arrays can be sized by it. */
+void exchange_copy_nodes(struct config *copy, const struct config *config);
+
 /** Connection to one node, and its response. Zero-initialize it before the first request. */
 struct node_query {
     struct exchange exchange;    /* Stays open after a response. */

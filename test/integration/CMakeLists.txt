@@ -242,6 +242,7 @@ mcomp_integration_test(tables 1800)
 mcomp_integration_test(table_faults 1800)
 mcomp_integration_test(idle_rows 1800)
 mcomp_integration_test(io_threads 1800)
+mcomp_integration_test(table_restore 1800 address)
 
 # mcomp_some_integration_tests(NAME FILE TLS WORDS...): runs the tests of test_FILE.py whose names contain one of the words, as integration-NAME.
 function(mcomp_some_integration_tests name file tls)

@@ -46,7 +46,8 @@ import {checkFit, hasSameShape, Restore, type Restored} from "./snapshots/restor
 import {type CommitOptions, Run} from "./txn/run.js";
 import {type Certificates, Identity} from "./conn/tls.js";
 import {SnapshotFile} from "./snapshots/snapshot.js";
-import {checkLabel, namesLabel, type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snapshots.js";
+import {type JobSpec, makeJobSpec, type RestoreOptions, runJob} from "./snapshots/restore_job.js";
+import {checkLabel, isLabel, type SnapshotInfo, type SnapshotList, Snapshots} from "./snapshots/snapshots.js";
 import {checkRange, checkWord, findOverlap, type Integer, nodeOf, splitRange, toBigInt, toLength, toWord, WORD_BYTES} from "./base/split.js";
 import {checkSpelling} from "./base/strict_names.js";
 import {readStream, writeStream} from "./data/streams.js";
@@ -660,18 +661,25 @@ export class Grid extends EventEmitter {
         return (await this.snapshotsWith(options)).fetch(typeof file === "string" || file instanceof Date ? file : file.name, path);
     }
 
-    /** Replace all bytes of the grid by those of a snapshot, which is verified first; the rest of a larger grid becomes zero. The snapshot is an open file, the
-     *  path of one, or a listed file, label or time, which is fetched first; only that needs a `snapshot_address`.
+    /** Replace some tables, or all data in the grid, with those of a snapshot: a label, a listed file or its name, or a time.
      *
-     *  All nodes must be up. Until it is done they answer others with UNAVAILABLE, and take no snapshots. If it fails in the middle, the error says so, and
-     *  they go on refusing until it is called again.
-     *  Errors: OUT_OF_RANGE if the grid is smaller; DATA_LOSS; UNAVAILABLE while another restore or a snapshot is under way. */
-    async restoreSnapshot(snapshot: SnapshotFile | SnapshotInfo | Date | string, options: CallOptions = {}): Promise<Restored> {
-        checkOptions("restoreSnapshot", options);
+     *  With `tables`, each table is replaced at one instant while programs keep using it. Without, all bytes are replaced, and the rest of a larger grid
+     *  becomes zero. The snapshot may then also be an open file or its path. All nodes must be up. Until it is done they answer others with UNAVAILABLE, and
+     *  take no snapshots. If it fails in the middle, the error says so, and they go on refusing until it is called again.
+     *
+     *  A node finishes a restore that it has started even if the signal fires.
+     *  Errors: OUT_OF_RANGE if the grid is smaller; FAILED_PRECONDITION if a structure would be unusable, or a target has other options; DATA_LOSS;
+     *  UNAVAILABLE while another restore or a snapshot is under way. */
+    async restoreSnapshot(snapshot: SnapshotFile | SnapshotInfo | Date | string, restoreOptions: CallOptions & RestoreOptions = {}): Promise<Restored> {
+        checkOptions("restoreSnapshot", restoreOptions, OPTIONS.restore);
         this.checkOpen();
+        const spec = await makeJobSpec(snapshot, restoreOptions), options = callOptions(restoreOptions);
         if (snapshot instanceof SnapshotFile)
             return this.restore(snapshot, options);
-        if (typeof snapshot === "object" || (await namesLabel(snapshot))) {
+        if (spec) {
+            const restored = await this.restoreOnNode(spec, options);
+            if (restored)
+                return restored;
             const folder = await mkdtemp(join(largeTempDirectory(), "mcomp-"));
             try {
                 return await this.restoreSnapshot(await this.fetchSnapshot(snapshot, folder, options), options);
@@ -679,12 +687,30 @@ export class Grid extends EventEmitter {
                 await rm(folder, {recursive: true, force: true});
             }
         }
-        const file = await SnapshotFile.open(snapshot);
+        await this.checkIsNoLabel(snapshot as string, options);
+        const file = await SnapshotFile.open(snapshot as string);
         try {
             return await this.restore(file, options);
         } finally {
             await file.close();
         }
+    }
+
+    private async restoreOnNode(spec: JobSpec, options: CallOptions): Promise<Restored | undefined> {
+        const ask = async (op: Op) => (await this.ask(this.config.nodes.length - 1, op, "restore", (result) => result, options)).value;
+        try {
+            return await runJob(spec, options.timeoutMs ?? this.timeoutMs, this.totalSize, ask);
+        } finally {
+            if (spec.wholeGrid)
+                this.context.nearCaches?.forEach((cache) => cache.invalidate());
+        }
+    }
+
+    /** Refuses the path of a local file if it is also a label, which may have moved on since the file was fetched. */
+    private async checkIsNoLabel(path: string, options: CallOptions): Promise<void> {
+        const file = typeof path === "string" && isLabel(path) ? await this.resolveLabel(path, options).catch(() => undefined) : undefined;
+        if (file)
+            throw new McompError({status: "INVALID_ARGUMENT", text: `${path} is both a local file and a label: pass "./${path}" for the file, or "${file}"`});
     }
 
     private async snapshotsWith(options: CallOptions): Promise<Snapshots> {

@@ -29,6 +29,7 @@ export type {RegionInfo} from "./regions/directory.js";
 export {Region} from "./regions/region.js";
 export type {NewRegion} from "./regions/regions.js";
 export type {Restored} from "./snapshots/restore.js";
+export type {RestoreOptions} from "./snapshots/restore_job.js";
 export type {CommitOptions} from "./txn/run.js";
 export {SnapshotFile, type SnapshotHeader} from "./snapshots/snapshot.js";
 export type {SnapshotInfo, SnapshotList} from "./snapshots/snapshots.js";

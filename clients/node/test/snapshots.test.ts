@@ -5,7 +5,7 @@ import {sizeDelimitedDecodeStream, sizeDelimitedEncode} from "@bufbuild/protobuf
 import assert from "node:assert/strict";
 import {randomBytes} from "node:crypto";
 import {once} from "node:events";
-import {existsSync, mkdtempSync, readFileSync, rmSync, statSync} from "node:fs";
+import {existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync} from "node:fs";
 import {type AddressInfo, createServer} from "node:net";
 import {tmpdir} from "node:os";
 import {join} from "node:path";
@@ -44,6 +44,27 @@ async function testLabels(grid: Grid, servers: TestGrid): Promise<void> {
     assert.deepEqual([lost.name, lost.labels, lost.nodes, lost.header], [taken.name, ["best"], [], undefined]);
     await grid.deleteLabel("best");
     assert.equal((await failure(grid.resolveLabel("best"))).status, "NOT_FOUND");
+}
+
+/** Writes a .npy file of zeros, with four bytes for each element. */
+function writeArray(path: string, type: string, shape: string): string {
+    const header = `{'descr': '${type}', 'fortran_order': False, 'shape': (${shape}), }`.padEnd(117) + "\n";
+    writeFileSync(path, Buffer.from(`\x93NUMPY\x01\x00\x76\x00${header}\0\0\0\0`, "latin1"));
+    return path;
+}
+
+async function testTables(grid: Grid, servers: TestGrid): Promise<void> {
+    const ids = writeArray(join(servers.directory, "ids.npy"), "<i4", "1,"),
+        rows = writeArray(join(servers.directory, "rows.npy"), "<f4", "1, 1");
+    await servers.do("mcomp", "table", "load", "items", ids, rows);
+    const taken = await takeSnapshot(grid, "v1");
+    await grid.dict("newer").set("key", 1);
+    assert.deepEqual((await grid.restoreSnapshot("v1", {tables: {items: "live"}, dtype: "float16"})).rows, {live: 1});
+    assert.deepEqual((await grid.restoreSnapshot(taken.name, {tables: ["items"]})).rows, {items: 1});
+    assert.equal((await failure(grid.restoreSnapshot(taken, {tables: ["missing"]}))).status, "NOT_FOUND");
+    for (const options of [{tables: []}, {tables: undefined}, {tables: "items"}, {table: "items"}, {dtype: "float16"}])
+        await assert.rejects(grid.restoreSnapshot("v1", options as never));
+    assert.equal(await grid.dict("newer").get("key"), 1);
 }
 
 async function testRoundTrip(grid: Grid, servers: TestGrid): Promise<void> {
@@ -119,7 +140,7 @@ async function testRegionNames(grid: Grid, servers: TestGrid): Promise<void> {
     await servers.do("mcomp", "snapshot", "restore", "--yes", path);
     assert.equal(Buffer.compare(found, await grid.read(0, 2 * MIB)), 0);
     const file = await SnapshotFile.open(path);
-    assert.match((await restoreToFakeGrid(file, 1, 64)).regionsLost!, /space for only 0/);
+    await assert.rejects(restoreToFakeGrid(file, 1, 64), {status: "FAILED_PRECONDITION", message: /space for only 0/});
     await file.close();
     await servers.overwrite(0, Buffer.alloc(2 * MIB));
 }
@@ -306,6 +327,9 @@ test("a snapshot", async (t) => {
         await t.test("is taken without a configuration file", () => testDiscoveredAddresses(grid));
     });
 });
+
+test("tables are published and rolled back", () =>
+    TestGrid.withClient({nodes: 2, snapd: true, segment_size: 8 * MIB}, testTables));
 
 test("a snapshot is taken and restored after a failover", () =>
     TestGrid.withClient({nodes: 3, segment_size: "1MiB", copies: 2, snapd: true}, async (grid, servers) => {

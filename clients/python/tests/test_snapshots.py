@@ -130,7 +130,7 @@ class Snapshots(unittest.TestCase):
                     mock.patch.object(_restore, "SERVE", 9),
                     self.assertRaisesRegex(mcomp.InvalidArgument, "refuse requests until"),
                 ):
-                    await grid.restore_snapshot(taken)
+                    await grid.restore_snapshot(self.path(taken))
                 with self.assertRaises((mcomp.Unavailable, mcomp.TimedOut)):
                     await grid.read(K, 1, timeout=0.01)
                 self.assertEqual(await grid.restore_snapshot(taken), (0, 0, True))

@@ -241,7 +241,7 @@ static const struct restore_settings defaults = {.at = {.address = WHOLE}};
 
 static enum cli_exit run_whole(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid)
 {
-    struct restore_plan plan = {.grid = grid, .timeout_ms = cli_timeout_ms(cli)};
+    struct restore_plan plan = {.grid = grid, .needs_all_regions = true, .timeout_ms = cli_timeout_ms(cli)};
     struct snapshot_argument argument;
     struct mcomp_error error;
     struct err err;

@@ -412,19 +412,16 @@ static enum cli_exit switch_to_staging(const struct cli *cli, struct dict_restor
     struct mcomp *grid = restore->part->grid;
     char retired[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error;
-    int has_retired;
-    restore_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.seed);
+    const struct region_call call = {.grid = grid, .timeout_ms = cli_timeout_ms(cli), .error = &error};
+    struct region_replacement replacement = {
+        .name = restore->region_name, .replacement = staging, .retired = retired, .mode = REGION_DROP_OLD};
+    region_format_temporary_name(retired, REGION_DICT_PREFIX, "replaced", restore->old_regions->dict.seed);
     enum cli_exit code = restore->dict ? scan_live_dict(cli, restore, copy_rate_limiter) : CLI_DONE;
-    if (code == CLI_DONE && region_replace(grid, restore->region_name, staging, retired, &has_retired,
-                                           cli_timeout_ms(cli), &error) != MCOMP_OK)
+    if (code == CLI_DONE && region_replace(&call, &replacement) != MCOMP_OK)
         code = cli_fail(cli, &error, false);
     if (code != CLI_DONE) {
         (void)!mcomp_region_drop(grid, staging, cli_timeout_ms(cli), &error);
         return code;
-    }
-    if (has_retired && mcomp_region_drop(grid, retired, cli_timeout_ms(cli), &error) != MCOMP_OK) {
-        cli_message(cli, "running programs may still use region %s: drop it, and run the same command again", retired);
-        return cli_fail(cli, &error, false);
     }
     size_t limits = 0;
     for (size_t i = 0; i < restore->live_entries.count; i++)
@@ -442,7 +439,7 @@ static enum cli_exit recreate_dict(const struct cli *cli, struct dict_restore *r
     const struct mcomp_dict_options options = snapshot_dict_options(restore);
     char staging[MCOMP_REGION_NAME_BYTES];
     struct mcomp_error error, ignored;
-    restore_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.seed);
+    region_format_temporary_name(staging, REGION_DICT_PREFIX, "restoring", restore->old_regions->dict.seed);
     enum mcomp_status status = mcomp_dict_open(restore->part->grid, staging + strlen(REGION_DICT_PREFIX), &options,
                                                &restore->staging, cli_timeout_ms(cli), &error);
     /* To make space, the grid may just have dropped a live dictionary that was never written. */
@@ -719,14 +716,7 @@ static enum cli_exit run_for_table(const struct cli *cli, const struct dict_rest
 {
     if (!restore->part->reader)
         return cli_quit(cli, CLI_FAILED, "the file holds a part of a table: restore the table from a snapshot");
-    struct old_table_part *parts = calloc(restore->old_count, sizeof *parts);
-    if (!parts)
-        return cli_quit(cli, CLI_FAILED, "out of memory");
-    for (uint32_t i = 0; i < restore->old_count; i++)
-        parts[i] = (struct old_table_part){restore->old_regions[i].info.address, restore->old_regions[i].dict};
-    enum cli_exit code = restore_table(cli, restore->part, restore->name, parts, restore->old_count);
-    free(parts);
-    return code;
+    return restore_table(cli, restore->part, restore->region_name);
 }
 
 /** Finds the old regions, restores their entries, and frees what that has allocated. */

@@ -2,7 +2,6 @@
 #include "cli/snapshot/restore_io.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -43,11 +42,6 @@ enum cli_exit restore_find_live(const struct cli *cli, struct mcomp *grid, const
     /* The region may have grown since the lookup. */
     live->header_status = dict_parse_header(header, DICT_ANY_LENGTH, &live->dict, &ignored);
     return CLI_DONE;
-}
-
-void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *prefix, const char *purpose, uint64_t id)
-{
-    snprintf(name, MCOMP_REGION_NAME_BYTES, "%s%s-%016" PRIx64, prefix, purpose, id);
 }
 
 enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address,

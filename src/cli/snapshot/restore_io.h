@@ -36,9 +36,4 @@ bool restore_is_atomic(const struct restore_part *part, uint64_t length);
 MUST_CHECK enum cli_exit restore_verify_range(const struct cli *cli, const struct restore_part *part, uint64_t address,
                                               uint64_t length);
 
-/** Builds a temporary region name such as "dict/restoring-00c0ffee00c0ffee". `id` identifies the structure being
- *  restored, so that a rerun finds what an interrupted run left behind. No user's pattern matches the purposes
- *  "restoring" and "replaced" (config/patterns.h). */
-void restore_temporary_name(char name[MCOMP_REGION_NAME_BYTES], const char *prefix, const char *purpose, uint64_t id);
-
 #endif

@@ -450,7 +450,11 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
     struct live_region live;
     struct mcomp_error ignored;
     uint64_t address = 0;
-    int has_retired;
+    const struct region_call call = {.grid = grid, .timeout_ms = timeout_ms(restore), .error = &restore->error};
+    struct region_replacement replacement = {.name = restore->region->name,
+                                             .replacement = restore->staging,
+                                             .retired = restore->retired,
+                                             .mode = REGION_RETIRE_OLD};
     enum cli_exit code = create_staging(restore, &address);
     if (code != CLI_DONE)
         return code;
@@ -464,8 +468,7 @@ static enum cli_exit install_region(struct restore *restore, const struct dict *
     if (code == CLI_DONE && live.header_status == MCOMP_OK && restore->is_log)
         code = copy_successor_entries(restore, &live.info);
     if (code == CLI_DONE)
-        code = check_status(restore, region_replace(grid, restore->region->name, restore->staging, restore->retired,
-                                                    &has_retired, timeout_ms(restore), &restore->error));
+        code = check_status(restore, region_replace(&call, &replacement));
     if (code != CLI_DONE)
         (void)!mcomp_region_drop(grid, restore->staging, timeout_ms(restore), &ignored);
     return code;
@@ -527,8 +530,8 @@ enum cli_exit restore_jobs_log(const struct cli *cli, const struct restore_part 
                               .prefix = header->is_log ? REGION_LOG_PREFIX : REGION_JOBS_PREFIX,
                               .items = header->is_log ? "entries" : "jobs"};
     struct live_region live, retired;
-    restore_temporary_name(restore.staging, restore.prefix, "restoring", header->id);
-    restore_temporary_name(restore.retired, "", "replaced", header->id);
+    region_format_temporary_name(restore.staging, restore.prefix, "restoring", header->id);
+    region_format_temporary_name(restore.retired, "", "replaced", header->id);
     enum cli_exit code = restore_find_live(cli, part->grid, region->name, &live);
     if (code == CLI_DONE)
         code = restore_find_live(cli, part->grid, restore.retired, &retired);

@@ -69,3 +69,20 @@ enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *con
         grid_nodes_update_config(cli, config);
     return code;
 }
+
+bool snapshot_try_configure_snapd(const struct cli *cli, struct config *config)
+{
+    struct mcomp_error ignored;
+    struct mcomp *grid = NULL;
+    struct err err;
+    if (cli_load_matching_file(cli, config))
+        return true;
+    if (!cli_try_connect(cli) || config_load_client(config, cli->config_path, &err) != MCOMP_OK)
+        return false;
+    const bool has_addresses = !cli->connect || (cli_open(cli, 1, &grid) == MCOMP_OK &&
+                                                 discover_snapd_addresses(grid, config, &ignored) == MCOMP_OK);
+    mcomp_close(grid);
+    if (!has_addresses)
+        config_free(config);
+    return has_addresses;
+}

@@ -42,17 +42,6 @@ uint64_t snapshot_timeout_ns(const struct cli *cli)
     return cli->timeout_ns == UINT64_MAX ? cli->usual_timeout_ms * UINT64_C(1000000) : cli->timeout_ns;
 }
 
-const char *snapshot_format_time(uint64_t utc_ns, char buf[SNAPSHOT_TIME_BYTES])
-{
-    time_t seconds = (time_t)(utc_ns / NS_PER_S);
-    struct tm tm;
-    char when[24] = "?";
-    if (gmtime_r(&seconds, &tm))
-        (void)strftime(when, sizeof when, "%Y-%m-%d %H:%M:%S", &tm);
-    snprintf(buf, SNAPSHOT_TIME_BYTES, "%s.%03" PRIu64 " UTC", when, utc_ns % NS_PER_S / 1000000);
-    return buf;
-}
-
 uint64_t snapshot_rate(const Mcomp__Snapshot__V1__Header *header)
 {
     uint64_t collecting_ns = header->collect_ns > header->cut_ns ? header->collect_ns - header->cut_ns : 0;

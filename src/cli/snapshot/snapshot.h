@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "config/config.h"
 #include "snapclient/exchange.h"
+#include "snapclient/fetch.h"
 #include "snapshot.pb-c.h"
 
 /** Read the configuration that --config names, or the default one. Failures are told. Owns: on OK the caller calls config_free(). */
@@ -16,6 +17,9 @@ MUST_CHECK enum mcomp_status snapshot_configure(const struct cli *cli, struct co
 /** Like snapshot_configure(), but if the grid was selected by address, also gets the addresses of the snapshot processes. Connects first if necessary.
  *  Reports failures. On CLI_DONE, the caller calls config_free(). */
 MUST_CHECK enum cli_exit snapshot_configure_snapd(const struct cli *cli, struct config *config);
+
+/** Like snapshot_configure_snapd(), for a command that can do without the grid. Returns false, and prints nothing, if that cannot be reached. */
+MUST_CHECK bool snapshot_try_configure_snapd(const struct cli *cli, struct config *config);
 
 /** Takes a snapshot of data that was just restored, and reports its name or the failure. Takes none unless the grid takes periodic ones, since scripts may
  *  then rely on which files exist. Also takes none if a node has the restored one, since retention would then delete that or another file that the user
@@ -28,10 +32,6 @@ MUST_CHECK enum cli_exit snapshot_pick_node(const struct cli *cli, const struct 
 
 /** The time-out for each question, nanoseconds, 0 = none: that of --timeout, else the command's. */
 uint64_t snapshot_timeout_ns(const struct cli *cli);
-
-/** "2026-02-03 10:11:12.345 UTC" */
-#define SNAPSHOT_TIME_BYTES 40u
-const char *snapshot_format_time(uint64_t utc_ns, char buf[SNAPSHOT_TIME_BYTES]);
 
 /** Bytes of the array in a second while chunks were collected; 0 when it cannot be told. */
 uint64_t snapshot_rate(const Mcomp__Snapshot__V1__Header *header);

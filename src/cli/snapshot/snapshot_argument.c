@@ -7,12 +7,15 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "base/time_units.h"
 #include "cli/data/local_file.h"
 #include "cli/data/temp_file.h"
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/file_fetch.h"
 #include "cli/snapshot/snapshot.h"
-#include "storage/snapshot/labels.h"
+#include "snapclient/label.h"
+
+#define LABEL_TIMEOUT_MS 10000u
 
 /* Length of a snapshot name after the grid name. */
 #define TAIL_BYTES (sizeof "-00000100-20260203T101112Z" SNAPSHOT_SUFFIX - 1)
@@ -92,6 +95,24 @@ static enum cli_exit open_stream(const struct cli *cli, const char *text, struct
     return CLI_DONE;
 }
 
+/** Refuses a local file whose name is also a label, since the label may have moved on since the file was fetched. A
+ *  grid that cannot be asked does not prevent reading the file. */
+static enum cli_exit check_is_no_label(const struct cli *cli, const char *text)
+{
+    char file[SNAPSHOT_NAME_BYTES];
+    struct config config;
+    struct err ignored;
+    if (!snapshot_try_configure_snapd(cli, &config))
+        return CLI_DONE;
+    const struct label_request request = {
+        .config = &config, .timeout_ns = cli_other_timeout_ms(cli, LABEL_TIMEOUT_MS) * NS_PER_MS, .label = text};
+    const bool is_label = label_request_run(&request, file, &ignored) == MCOMP_OK;
+    config_free(&config);
+    return is_label ? cli_quit(cli, CLI_FAILED, "%s is both a local file and a label: write ./%s for the file, or %s",
+                               text, text, file)
+                    : CLI_DONE;
+}
+
 static enum cli_exit open_local_or_remote(const struct cli *cli, const char *text, const struct snapshot_part *part,
                                           struct snapshot_argument *argument)
 {
@@ -103,6 +124,8 @@ static enum cli_exit open_local_or_remote(const struct cli *cli, const char *tex
     if (is_label || (!exists && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text))))
         return open_remote(cli, text, part, 0, argument);
     *argument = (struct snapshot_argument){.fd = -1};
+    if (label_is_key(text) && check_is_no_label(cli, text) != CLI_DONE)
+        return CLI_FAILED;
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);
     if (snprintf(argument->path, sizeof argument->path, "%s", text) < (int)sizeof argument->path)
         return CLI_DONE;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** mcomp table save and table load: a table as two .npy files, one of ids and one of rows. */
+/** mcomp table save and table load: a table as two .npy files, one of ids and one of rows, and a
+ *  JSON file with what determines its missing rows. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -14,9 +15,13 @@
 #include "cli/commands.h"
 #include "cli/data/local_file.h"
 #include "cli/data/npy_header.h"
+#include "cli/interrupt.h"
 #include "cli/output/output.h"
-#include "cli/table/staging.h"
+#include "cli/snapshot/snapshot_argument.h"
+#include "cli/table/restore_table.h"
+#include "cli/table/seed_file.h"
 #include "core/regions/format.h"
+#include "restore/tables/stored_table.h"
 
 #define BATCH_BYTES (8u << 20)
 #define HEADER_BYTES 128u /* Of each file that is saved, whatever its shape. */
@@ -29,7 +34,16 @@
 enum { IDS, ROWS };
 
 struct settings {
-    const char *name, *files[2];
+    const char *name, *files[2], *snapshot;
+};
+
+static const struct arg_spec save_options[] = {
+    {.name = "snapshot",
+     .letter = 's',
+     .kind = ARG_FILE,
+     .value = "FILE",
+     .offset = offsetof(struct settings, snapshot),
+     .help = SNAPSHOT_ARGUMENT_HELP},
 };
 
 static const struct arg_spec operands[] = {
@@ -58,7 +72,10 @@ static enum cli_exit report(const struct cli *cli, const char *name, const char 
 /* ---- save ---- */
 
 struct save {
-    struct mcomp_table *table;
+    struct mcomp_table *table; /* The source, unless that is `stored`. */
+    struct stored_table stored;
+    const struct table_format *format;
+    uint64_t table_id; /* See table_get_seed(). */
     uint32_t timeout_ms, pass;
     float *weights; /* This and the next hold a batch. */
     uint8_t *found;
@@ -84,9 +101,11 @@ static uint32_t decode_text(struct table_id id, uint32_t characters[TABLE_TEXT_B
     return count;
 }
 
-static void write_row(struct save *save, struct table_id id, const float *row)
+/** Implements table_row_visitor. */
+static void write_row(void *arg, struct table_id id, const float *row)
 {
-    const struct table_format *format = &save->table->format;
+    struct save *save = arg;
+    const struct table_format *format = save->format;
     uint32_t characters[TABLE_TEXT_BYTES_MAX];
     uint8_t halves[2 * TABLE_WIDTH_MAX];
     if (format->id_type == TABLE_TEXT) {
@@ -106,15 +125,20 @@ static void write_row(struct save *save, struct table_id id, const float *row)
     save->rows++;
 }
 
-/** Implements table_id_visitor. */
-static enum mcomp_status measure_ids(void *arg, struct table_id *ids, size_t count, struct mcomp_error *error UNUSED)
+/** Implements table_row_visitor. */
+static void measure_id(void *arg, struct table_id id, const float *row UNUSED)
 {
     struct save *save = arg;
     uint32_t characters[TABLE_TEXT_BYTES_MAX];
-    for (size_t i = 0; i < count; i++) {
-        uint32_t length = decode_text(ids[i], characters);
-        save->characters = MAX(length, save->characters);
-    }
+    const uint32_t length = decode_text(id, characters);
+    save->characters = MAX(length, save->characters);
+}
+
+/** Implements table_id_visitor. */
+static enum mcomp_status measure_ids(void *arg, struct table_id *ids, size_t count, struct mcomp_error *error UNUSED)
+{
+    for (size_t i = 0; i < count; i++)
+        measure_id(arg, ids[i], NULL);
     return MCOMP_OK;
 }
 
@@ -122,7 +146,7 @@ static enum mcomp_status measure_ids(void *arg, struct table_id *ids, size_t cou
 static enum mcomp_status write_rows(void *arg, struct table_id *ids, size_t listed, struct mcomp_error *error)
 {
     struct save *save = arg;
-    const struct table_format *format = &save->table->format;
+    const struct table_format *format = save->format;
     size_t batch = batch_rows(format), total = 0;
     for (size_t i = 0; i < listed; i++)
         if (crc32_compute(ids[i].data, ids[i].bytes) % SAVE_PASSES == save->pass)
@@ -142,7 +166,7 @@ static enum mcomp_status write_rows(void *arg, struct table_id *ids, size_t list
 /** Writes a file's header, and leaves the position after it. */
 static enum mcomp_status write_header(struct save *save, unsigned which, struct err *err)
 {
-    const struct table_format *format = &save->table->format;
+    const struct table_format *format = save->format;
     struct npy_array *array = &save->array;
     FILE *stream = save->streams[which];
     if (which == ROWS)
@@ -185,28 +209,37 @@ static bool is_same_file(const char *first, const char *second)
            one.st_ino == other.st_ino;
 }
 
-static enum cli_exit save_table(const struct cli *cli, const struct settings *settings, struct save *save)
+/** Passes all rows to write_row(), or without `writes` all ids to measure_id(). */
+static enum cli_exit read_source(const struct cli *cli, struct save *save, bool writes)
 {
-    const struct table_format *format = &save->table->format;
     struct mcomp_error error;
     struct err err;
-    save->timeout_ms = cli_timeout_ms(cli);
-    save->weights = calloc(batch_rows(format), format->width * sizeof(float));
-    save->found = malloc(batch_rows(format));
+    if (!save->table)
+        return stored_table_visit(&save->stored, (struct hash_range){0, UINT32_MAX}, writes,
+                                  writes ? write_row : measure_id, save, &err) == MCOMP_OK
+                   ? CLI_DONE
+                   : cli_fail_err(cli, &err);
+    for (save->pass = 0; save->pass < (writes ? SAVE_PASSES : 1); save->pass++)
+        if (table_scan_ids(save->table, writes ? write_rows : measure_ids, save, save->timeout_ms, &error) !=
+                MCOMP_OK ||
+            table_check_seed(save->table, save->table_id, &error) != MCOMP_OK)
+            return cli_fail(cli, &error, false);
+    return CLI_DONE;
+}
+
+static enum cli_exit save_table(const struct cli *cli, const struct settings *settings, struct save *save)
+{
+    struct err err;
     save->characters = 1;
-    const uint64_t seed = table_get_seed(save->table);
-    if (!save->weights || !save->found)
-        return cli_quit(cli, CLI_FAILED, "out of memory");
-    if (format->id_type == TABLE_TEXT &&
-        table_scan_ids(save->table, measure_ids, save, save->timeout_ms, &error) != MCOMP_OK)
-        return cli_fail(cli, &error, false);
+    enum cli_exit code = save->format->id_type == TABLE_TEXT ? read_source(cli, save, false) : CLI_DONE;
+    if (code != CLI_DONE)
+        return code;
     if (open_output(save, IDS, settings->files[IDS], &err) != MCOMP_OK ||
         open_output(save, ROWS, settings->files[ROWS], &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
-    for (; save->pass < SAVE_PASSES; save->pass++)
-        if (table_scan_ids(save->table, write_rows, save, save->timeout_ms, &error) != MCOMP_OK ||
-            table_check_seed(save->table, seed, &error) != MCOMP_OK)
-            return cli_fail(cli, &error, false);
+    code = read_source(cli, save, true);
+    if (code != CLI_DONE)
+        return code;
     for (unsigned which = IDS; which <= ROWS; which++)
         if (write_header(save, which, &err) != MCOMP_OK || output_file_sync(&save->files[which], &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
@@ -218,31 +251,79 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
         if (output_file_commit(&save->files[which], &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
     }
+    if (seed_file_write(settings->files[ROWS], save->format, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
     return report(cli, settings->name, "saved", save->rows);
 }
 
-static enum cli_exit run_save(const struct cli *cli, struct mcomp *grid, const void *opaque)
+static enum cli_exit save_live_table(const struct cli *cli, const struct settings *settings, struct save *save)
+{
+    struct mcomp_error error;
+    struct mcomp *grid;
+    enum cli_exit code = cli_connect(cli);
+    if (code != CLI_DONE || cli_open(cli, 1, &grid) != MCOMP_OK)
+        return code != CLI_DONE ? code : CLI_FAILED;
+    save->timeout_ms = cli_timeout_ms(cli);
+    if (mcomp_table_open(grid, settings->name, &save->table, save->timeout_ms, &error) == MCOMP_OK) {
+        save->format = &save->table->format;
+        save->table_id = table_get_seed(save->table);
+        save->weights = calloc(batch_rows(save->format), save->format->width * sizeof(float));
+        save->found = malloc(batch_rows(save->format));
+        code =
+            save->weights && save->found ? save_table(cli, settings, save) : cli_quit(cli, CLI_FAILED, "out of memory");
+    } else {
+        code = cli_fail(cli, &error, false);
+    }
+    free(save->weights);
+    free(save->found);
+    mcomp_table_close(save->table);
+    mcomp_close(grid);
+    return code;
+}
+
+static enum cli_exit save_stored_table(const struct cli *cli, const struct settings *settings, struct save *save)
+{
+    char region[MCOMP_REGION_NAME_BYTES];
+    const struct snapshot_part part = {.location.region = region, .length = ARG_ALL, .whole_structure = true};
+    struct snapshot_argument argument;
+    struct snapshot_reader *reader;
+    struct err err;
+    if (table_encode_name(settings->name, region, &err) != MCOMP_OK)
+        return cli_quit(cli, CLI_USAGE, "%s", err.text);
+    if (is_same_file(settings->snapshot, settings->files[IDS]) ||
+        is_same_file(settings->snapshot, settings->files[ROWS]))
+        return cli_quit(cli, CLI_USAGE,
+                        "that would overwrite the snapshot: give the ids and the rows files of their own");
+    enum cli_exit code = snapshot_argument_open_reader(cli, settings->snapshot, &part, &argument, &reader);
+    if (code != CLI_DONE)
+        return code;
+    if (!cli->json && strcmp(settings->snapshot, argument.name) != 0)
+        cli_message(cli, "using snapshot %s", argument.name);
+    save->format = &save->stored.format;
+    code = stored_table_open(&save->stored, reader, region, &err) == MCOMP_OK
+               ? save_table(cli, settings, save)
+               : snapshot_argument_fail(cli, &argument, &err);
+    snapshot_reader_close(reader);
+    snapshot_argument_close(&argument);
+    return code;
+}
+
+static enum cli_exit run_save(const struct cli *cli, const void *opaque)
 {
     const struct settings *settings = opaque;
-    struct mcomp_error error;
     if (!strcmp(settings->files[IDS], settings->files[ROWS]) || !strcmp(settings->files[IDS], "-") ||
         !strcmp(settings->files[ROWS], "-") || is_same_file(settings->files[IDS], settings->files[ROWS]))
         return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
     struct save *save = calloc(1, sizeof *save);
     if (!save)
         return cli_quit(cli, CLI_FAILED, "out of memory");
-    enum cli_exit code = mcomp_table_open(grid, settings->name, &save->table, cli_timeout_ms(cli), &error) == MCOMP_OK
-                             ? save_table(cli, settings, save)
-                             : cli_fail(cli, &error, false);
+    const enum cli_exit code = (settings->snapshot ? save_stored_table : save_live_table)(cli, settings, save);
     for (unsigned which = IDS; which <= ROWS; which++) {
         if (save->streams[which]) {
             fclose(save->streams[which]);
             output_file_discard(&save->files[which]);
         }
     }
-    free(save->weights);
-    free(save->found);
-    mcomp_table_close(save->table);
     free(save);
     return code;
 }
@@ -251,12 +332,16 @@ const struct command command_table_save = {
     .name = "table save",
     .summary = "write a table's ids and weights to .npy files",
     .description = "Write the ids of table NAME to the file IDS, and their weights to ROWS in the\n"
-                   "same order. The optimizer's state is left out: a snapshot has it.",
-    .examples = "  mcomp table save users ids.npy rows.npy",
+                   "same order. ROWS.json gets the seed and scale of its missing rows. The\n"
+                   "optimizer's state is left out: a snapshot has it. With --snapshot, save the\n"
+                   "table as it was at one instant, even while programs train it.",
+    .examples = "  mcomp table save users ids.npy rows.npy\n"
+                "  mcomp table save --snapshot best users ids.npy rows.npy",
+    .options = ARG_TABLE(save_options),
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct settings),
-    .run_on_grid = run_save,
-    .sessions = 1,
+    .run = run_save,
+    .without_grid = true,
 };
 
 /* ---- load ---- */
@@ -273,8 +358,10 @@ struct load {
     struct mapped_array inputs[2];
     struct table_format format; /* What the files suggest, and then the table's. */
     struct mcomp_table *table;
-    struct table_staging staging; /* Is open if the table is new. */
-    struct table_id *ids;         /* This and the next two hold a batch. */
+    struct table_staging staging; /* Has a table if that is new. */
+    struct interrupt interrupt;   /* Is open while a table is staged. */
+    const char *rows_path;
+    struct table_id *ids; /* This and the next two hold a batch. */
     uint8_t *id_bytes;
     float *rows;
 };
@@ -400,7 +487,7 @@ static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, bo
         size_t count = MIN(total - first, batch);
         if (convert_batch(load, first, count, &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
-        if (load->staging.is_open &&
+        if (load->staging.table &&
             table_staging_write(&load->staging, TABLE_ASSIGN, load->ids, count, load->rows, &error) != MCOMP_OK) {
             cli_message(cli, "the table was not created");
             return cli_fail(cli, &error, false);
@@ -416,14 +503,26 @@ static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, bo
 }
 
 /** Creates a missing table under a temporary name, or directly if the user may not rename regions. */
-static enum mcomp_status create_table(struct load *load, struct mcomp *grid, const char *name, uint32_t timeout_ms,
-                                      struct mcomp_error *error)
+static enum cli_exit create_table(const struct cli *cli, struct load *load, struct mcomp *grid, const char *name)
 {
-    enum mcomp_status status = table_staging_open(&load->staging, grid, name, &load->format, timeout_ms, error);
-    if (status != MCOMP_PERMISSION_DENIED)
-        return status;
-    table_staging_close(&load->staging);
-    return table_open(grid, name, &load->format, &load->table, timeout_ms, error);
+    struct mcomp_error error;
+    struct err err;
+    if (seed_file_read(load->rows_path, &load->format, &err) != MCOMP_OK ||
+        interrupt_open(&load->interrupt, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    load->staging = (struct table_staging){.grid = grid,
+                                           .timeout_ms = cli_timeout_ms(cli),
+                                           .name = name,
+                                           .check = restore_table_check_interrupt,
+                                           .arg = &load->interrupt};
+    mcomp_set_protect_structures(grid, false);
+    enum mcomp_status status = table_staging_open(&load->staging, &load->format, 0, &error);
+    if (status == MCOMP_PERMISSION_DENIED) {
+        table_staging_close(&load->staging);
+        interrupt_close(&load->interrupt);
+        status = table_open(grid, name, &load->format, &load->table, cli_timeout_ms(cli), &error);
+    }
+    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
 }
 
 static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const char *name, struct load *load)
@@ -445,11 +544,11 @@ static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const
     if (!load->ids || !load->id_bytes || !load->rows)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     enum cli_exit code = pass_over_rows(cli, load, true);
-    if (code == CLI_DONE && !load->table && create_table(load, grid, name, cli_timeout_ms(cli), &error) != MCOMP_OK)
-        code = cli_fail(cli, &error, false);
+    if (code == CLI_DONE && !load->table)
+        code = create_table(cli, load, grid, name);
     if (code == CLI_DONE)
         code = pass_over_rows(cli, load, false);
-    if (code == CLI_DONE && load->staging.is_open && table_staging_commit(&load->staging, false, &error) != MCOMP_OK)
+    if (code == CLI_DONE && load->staging.table && table_staging_commit(&load->staging, false, &error) != MCOMP_OK)
         code = error.status == MCOMP_ALREADY_EXISTS
                    ? cli_quit(cli, CLI_FAILED, "a program has just created the table, so nothing was loaded: try again")
                    : cli_fail(cli, &error, false);
@@ -463,6 +562,8 @@ static enum cli_exit run_load(const struct cli *cli, struct mcomp *grid, const v
     struct err err;
     if (!load)
         return cli_quit(cli, CLI_FAILED, "out of memory");
+    load->interrupt.fd = -1;
+    load->rows_path = settings->files[ROWS];
     bool is_valid = map_array(settings->files[IDS], &load->inputs[IDS], &err) == MCOMP_OK &&
                     map_array(settings->files[ROWS], &load->inputs[ROWS], &err) == MCOMP_OK &&
                     check_arrays(load, &err) == MCOMP_OK;
@@ -472,6 +573,8 @@ static enum cli_exit run_load(const struct cli *cli, struct mcomp *grid, const v
             munmap(load->inputs[which].file, load->inputs[which].length);
     mcomp_table_close(load->table);
     table_staging_close(&load->staging);
+    if (load->interrupt.fd >= 0)
+        interrupt_close(&load->interrupt);
     free(load->ids);
     free(load->id_bytes);
     free(load->rows);
@@ -483,7 +586,8 @@ const struct command command_table_load = {
     .name = "table load",
     .summary = "set a table's weights from .npy files",
     .description = "Set the weights of the ids in the file IDS to the rows in ROWS. Other rows, and\n"
-                   "the optimizer's state, stay. A missing table is created without an optimizer.",
+                   "the optimizer's state, stay. A missing table is created without an optimizer,\n"
+                   "and with the seed and scale in ROWS.json, if 'table save' has written that.",
     .examples = "  mcomp table load users ids.npy rows.npy",
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct settings),

@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Restores a table from a snapshot, by removing the newer rows and storing the old ones with their state. */
+/** mcomp snapshot restore, for a table. */
 #ifndef CLI_TABLE_RESTORE_TABLE_H
 #define CLI_TABLE_RESTORE_TABLE_H
 
 #include "cli/snapshot/restore_part.h"
-#include "core/structures/dict.h"
+#include "restore/tables/staging.h"
 
-/** A part of the table in the snapshot. */
-struct old_table_part {
-    uint64_t address;
-    struct dict dict;
-};
+/** Restores the table whose first region has this stored name, creating it if it was dropped, and prints the
+ *  outcome. */
+enum cli_exit restore_table(const struct cli *cli, const struct restore_part *request, const char *region);
 
-/** Restores the table, creating it if it was dropped, and prints the outcome. There must be a part. */
-enum cli_exit restore_table(const struct cli *cli, const struct restore_part *request, const char *name,
-                            const struct old_table_part *parts, uint32_t count);
+/** Implements table_staging.check for a `struct interrupt`. Errors: CANCELLED after SIGINT or SIGTERM. */
+enum mcomp_status restore_table_check_interrupt(void *interrupt, const struct table_staging *staging,
+                                                const struct region_directory *directory, struct err *err);
 
 #endif

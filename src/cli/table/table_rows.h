@@ -6,8 +6,8 @@
 
 #include "base/limits.h"
 #include "cli/table/id_heap.h"
-#include "cli/table/stored_table.h"
 #include "mcomp_table.h"
+#include "restore/tables/stored_table.h"
 
 struct table_rows {
     struct table_format format;

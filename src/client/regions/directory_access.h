@@ -92,10 +92,11 @@ MUST_CHECK enum mcomp_status region_store_entry(const struct region_call *call,
                                                 const struct region_directory *directory,
                                                 const struct region_entry *entry, bool *raced);
 
-/** A change of a structure's header that is committed together with its entry. */
+/** Changes of a structure's first page that are committed together with its entry. */
 struct region_header_swap {
-    bool is_set;
-    bool is_unconditional; /* `before` is not compared */
+    bool writes_entry_copy; /* see core/regions/entry_copy.h */
+    bool is_set;            /* the header changes */
+    bool is_unconditional;  /* `before` is not compared */
     uint8_t before[DICT_HEADER_BYTES], after[DICT_HEADER_BYTES];
 };
 

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "client/regions/policy.h"
 #include "client/regions/region_io.h"
+#include "core/regions/entry_copy.h"
 #include "mcomp_txn.h"
 
 enum mcomp_status region_set_error(const struct region_call *call, const struct err *err)
@@ -166,7 +167,10 @@ static enum mcomp_status commit_update(const struct region_call *call, const uin
         status = mcomp_txn_write(txn, region_entry_address(mcomp_size(call->grid), entries[i]->slot),
                                  bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES, error);
     for (size_t i = 0; swaps && i < count && status == MCOMP_OK; i++) {
-        if (!swaps[i].is_set)
+        if (swaps[i].writes_entry_copy)
+            status = mcomp_txn_write(txn, entries[i]->info.address + REGION_ENTRY_COPY_AT,
+                                     bytes + i * REGION_ENTRY_BYTES, REGION_ENTRY_BYTES, error);
+        if (!swaps[i].is_set || status != MCOMP_OK)
             continue;
         if (!swaps[i].is_unconditional)
             status = mcomp_txn_compare(txn, entries[i]->info.address, swaps[i].before, DICT_HEADER_BYTES, error);

@@ -22,8 +22,8 @@ enum mcomp_status table_report_no_memory(struct mcomp_error *error)
 
 /* ---- handles ---- */
 
-enum mcomp_status table_open(struct mcomp *grid, const char *name, const struct table_format *format,
-                             struct mcomp_table **table, uint32_t timeout_ms, struct mcomp_error *error)
+enum mcomp_status table_create(struct mcomp *grid, const char *name, const struct table_format *format, uint64_t bytes,
+                               struct mcomp_table **table, uint32_t timeout_ms, struct mcomp_error *error)
 {
     struct mcomp_table *opened = calloc(1, sizeof *opened);
     if (!opened)
@@ -33,6 +33,7 @@ enum mcomp_status table_open(struct mcomp *grid, const char *name, const struct 
     opened->dict.grid = grid;
     opened->dict.table = &opened->format;
     opened->dict.must_exist = !format;
+    opened->dict.bytes = bytes;
     opened->dict.nodes = format && strlen(name) <= MCOMP_DICT_SPREAD_NAME_MAX ? mcomp_nodes(grid) : 0;
     enum mcomp_status status = structure_handle_open(&opened->dict, name, timeout_ms, error);
     opened->dict.must_exist = true;
@@ -41,6 +42,12 @@ enum mcomp_status table_open(struct mcomp *grid, const char *name, const struct 
     else
         mcomp_table_close(opened);
     return status;
+}
+
+enum mcomp_status table_open(struct mcomp *grid, const char *name, const struct table_format *format,
+                             struct mcomp_table **table, uint32_t timeout_ms, struct mcomp_error *error)
+{
+    return table_create(grid, name, format, 0, table, timeout_ms, error);
 }
 
 enum mcomp_status mcomp_table_open(struct mcomp *grid, const char *name, struct mcomp_table **table,
@@ -271,7 +278,13 @@ enum mcomp_status table_gather(struct mcomp_table *table, const struct table_id 
     struct batch batch = {.table = table, .row_bytes = table->format.width * sizeof *rows, .count = count};
     batch.rows = (uint8_t *)rows;
     batch.found = found;
-    return run_batch(&batch, ids, timeout_ms, error);
+    for (;;) { /* All rows must come from one table, even if a restore replaces it meanwhile. */
+        const uint64_t seed = table_get_seed(table);
+        batch.first_undone = 0;
+        const enum mcomp_status status = run_batch(&batch, ids, timeout_ms, error);
+        if (status != MCOMP_OK || table_get_seed(table) == seed)
+            return status;
+    }
 }
 
 enum mcomp_status table_write(struct mcomp_table *table, enum table_operation operation, const struct table_id *ids,

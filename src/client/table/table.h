@@ -19,6 +19,11 @@ struct mcomp_table {
 MUST_CHECK enum mcomp_status table_open(struct mcomp *grid, const char *name, const struct table_format *format,
                                         struct mcomp_table **table, uint32_t timeout_ms, struct mcomp_error *error);
 
+/** Like table_open(), and gives a new table this size, or 0 for the default. */
+MUST_CHECK enum mcomp_status table_create(struct mcomp *grid, const char *name, const struct table_format *format,
+                                          uint64_t bytes, struct mcomp_table **table, uint32_t timeout_ms,
+                                          struct mcomp_error *error);
+
 /** Like mcomp_table_get(), for valid ids. */
 MUST_CHECK enum mcomp_status table_gather(struct mcomp_table *table, const struct table_id *ids, size_t count,
                                           float *rows, uint8_t *found, uint32_t timeout_ms, struct mcomp_error *error);

@@ -17,6 +17,7 @@ struct journal_writer;
 struct migration_shared;
 struct pacing;
 struct region_service;
+struct restore_service;
 struct name_fetcher;
 struct structure_map;
 struct structure_table;
@@ -57,6 +58,7 @@ struct node {
     struct structure_map *directory_map;  /* Has only the directory. NULL unless that is here, and may be enlarged. */
     struct migration_shared *migration;   /* NULL if structures never migrate. */
     struct region_service *regions;       /* NULL on nodes that do not hold the region directory. */
+    struct restore_service *restores;     /* NULL on nodes that do not hold the region directory. */
     struct directory_cache *directory;    /* Used only on the node that holds the region directory. */
     struct name_fetcher *names;           /* Keeps the name table. */
     struct dict_read_bitmap *cache_reads; /* See cache_reads.h. NULL if reads are not tracked. */

@@ -59,6 +59,13 @@ uint64_t snapshot_writer_pages(const struct snapshot_writer *writer);
  *  Errors: as of put; INVALID_ARGUMENT a field of the header is out of its bounds; ALREADY_EXISTS. */
 MUST_CHECK enum mcomp_status snapshot_writer_commit(struct snapshot_writer *writer, Mcomp__Snapshot__V1__Header *header, uint64_t *bytes, struct err *err);
 
+/** Like snapshot_writer_open(), for a scratch file that is unlinked at once. The directory must exist. */
+MUST_CHECK enum mcomp_status snapshot_writer_open_unlinked(struct snapshot_writer **writer, const char *directory, uint64_t segment_size, uint32_t nodes,
+                                                           struct err *err);
+
+/** Like snapshot_writer_commit(), for such a file, which is not synced. The caller closes *fd, and reads the file by its path in /proc. */
+MUST_CHECK enum mcomp_status snapshot_writer_finish_unlinked(struct snapshot_writer *writer, Mcomp__Snapshot__V1__Header *header, int *fd, struct err *err);
+
 /** Remove the temporary file. NULL is allowed. */
 void snapshot_writer_discard(struct snapshot_writer *writer);
 

@@ -243,6 +243,21 @@ static struct snapshot_writer *create_writer(uint64_t segment_size, uint32_t nod
     return writer;
 }
 
+/** Starts to write the open file. If `status` or that is an error, discards the writer. */
+static enum mcomp_status start_file(struct snapshot_writer **out, struct snapshot_writer *writer, enum mcomp_status status, struct err *err)
+{
+    static const uint8_t zeros[SNAPSHOT_HEADER_BYTES]; /* space for the header */
+    if (status == MCOMP_OK)
+        status = sink_open(&writer->sink, writer->fd, writer->temporary, err);
+    if (status == MCOMP_OK)
+        status = append(writer, zeros, sizeof zeros, err);
+    if (status == MCOMP_OK)
+        *out = writer;
+    else
+        snapshot_writer_discard(writer);
+    return status;
+}
+
 static enum mcomp_status open_writer(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size, uint32_t nodes,
                                      bool replaces, struct err *err)
 {
@@ -263,18 +278,23 @@ static enum mcomp_status open_writer(struct snapshot_writer **out, const char *d
         status = err_set(err, MCOMP_ALREADY_EXISTS, "%s exists already", writer->path);
     if (status == MCOMP_OK)
         status = open_temporary(writer, err);
-    if (status == MCOMP_OK)
-        status = sink_open(&writer->sink, writer->fd, writer->temporary, err);
-    if (status == MCOMP_OK) {
-        static const uint8_t zeros[SNAPSHOT_HEADER_BYTES]; /* the header's room */
-        status = append(writer, zeros, sizeof zeros, err);
-    }
-    if (status != MCOMP_OK) {
-        snapshot_writer_discard(writer);
-        return status;
-    }
-    *out = writer;
-    return MCOMP_OK;
+    return start_file(out, writer, status, err);
+}
+
+enum mcomp_status snapshot_writer_open_unlinked(struct snapshot_writer **out, const char *directory, uint64_t segment_size, uint32_t nodes, struct err *err)
+{
+    *out = NULL;
+    struct snapshot_writer *writer = create_writer(segment_size, nodes, err);
+    if (!writer)
+        return err->code;
+    enum mcomp_status status = MCOMP_OK;
+    if (!(writer->temporary = join(directory, "mcomp-XXXXXX", "")))
+        status = err_set(err, MCOMP_RESOURCE_EXHAUSTED, "not enough memory to write a snapshot");
+    else if ((writer->fd = mkostemp(writer->temporary, O_CLOEXEC)) < 0) /* not all file systems have O_TMPFILE */
+        status = err_sys(err, errno, "cannot create a temporary file in %s", directory);
+    else
+        unlink(writer->temporary);
+    return start_file(out, writer, status, err);
 }
 
 enum mcomp_status snapshot_writer_open(struct snapshot_writer **out, const char *directory, const char *name, uint64_t segment_size, uint32_t nodes,
@@ -466,13 +486,27 @@ enum mcomp_status snapshot_writer_commit(struct snapshot_writer *writer, Header 
     return MCOMP_OK;
 }
 
+enum mcomp_status snapshot_writer_finish_unlinked(struct snapshot_writer *writer, Header *header, int *fd, struct err *err)
+{
+    MC_ASSERT(!writer->failed && !writer->output && !writer->path);
+    enum mcomp_status status = complete(writer, header, err);
+    if (status == MCOMP_OK && (fcntl(writer->fd, F_SETFL, 0) != 0 || lseek(writer->fd, 0, SEEK_SET) != 0)) /* for plain reads from its start */
+        status = err_sys(err, errno, "cannot rewind %s", writer->temporary);
+    if (status != MCOMP_OK)
+        return fail(writer, status);
+    *fd = writer->fd;
+    writer->fd = -1;
+    release(writer);
+    return MCOMP_OK;
+}
+
 void snapshot_writer_discard(struct snapshot_writer *writer)
 {
     if (!writer)
         return;
     /* When only the sync of the directory failed, the file stands under its name although nobody was told of success. A replacement stays, since the old
      * file is gone. */
-    if (writer->fd >= 0 && !(writer->renamed && writer->replaces))
+    if (writer->fd >= 0 && writer->path && !(writer->renamed && writer->replaces))
         unlink(writer->renamed ? writer->path : writer->temporary);
     release(writer);
 }

@@ -53,6 +53,7 @@ def requests(address, job_token, lock_token):
         "DeleteLabel": [{"label": "best"}],
         "ListSnapshots": [{}],
         "FetchSnapshot": [{}],
+        "RestoreSnapshot": [{"name": "best", "tables": [{"source": "t"}]}, {"name": "best", "whole_grid": True}],
         "Get": [key],
         "Put": [{**key, "value": VALUE}, {**key, "dictionary": "new", "value": VALUE}],
         "Delete": [key],

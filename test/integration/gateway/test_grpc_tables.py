@@ -6,6 +6,7 @@ from lib import case
 from lib.gateway import Client, GatewayCase, Status
 from lib.grid import Grid
 from lib.python_client import mcomp
+from lib.snapshots import repeat_if_late
 from lib.waiting import PATIENCE_S
 
 
@@ -63,6 +64,26 @@ class Tables(GatewayCase):
         self.assert_refused(Status.INVALID_ARGUMENT, "NUL", client.GetRows, table="t", text_ids=["a\0"])
         table.drop()
         self.assert_refused(Status.NOT_FOUND, "no such table", client.SearchRows, table="t", query=[1], limit=1)
+
+    def test_a_table_or_the_whole_grid_is_restored(self) -> None:
+        real = self.enterContext(Grid(nodes=2, segment_size="16MiB", snapd=True))
+        client = self.enterContext(Client(real, 0))
+        grid = self.enterContext(mcomp.Grid(real.config, timeout=PATIENCE_S))
+        table = grid.table("t", 1)
+        table[[1, 2]] = 1
+        name = repeat_if_late(lambda: grid.take_snapshot(label="v1")).name
+        table[[1]] = 2
+        for fields in ({}, {"tables": []}, {"tables": [{"source": "t"}], "whole_grid": True}):
+            self.assert_refused(Status.INVALID_ARGUMENT, "whole_grid", client.RestoreSnapshot, name="v1", **fields)
+        self.assert_refused(Status.INVALID_ARGUMENT, "name", client.RestoreSnapshot, whole_grid=True)
+        self.assert_refused(Status.NOT_FOUND, "v2", client.RestoreSnapshot, name="v2", whole_grid=True)
+        tables = [{"source": "t", "target": "live"}]
+        restored = client.RestoreSnapshot(name="v1", tables=tables, weight_type="WEIGHT_TYPE_FLOAT16")
+        self.assertEqual((restored.snapshot.name, restored.rows, grid.table("live").dtype), (name, [2], "float16"))
+        self.assertEqual([client.GetRows(table=one, ids=[1]).weights for one in ("t", "live")], [[2], [1]])
+        client.RestoreSnapshot(name=name, whole_grid=True)
+        self.assertEqual(client.GetRows(table="t", ids=[1]).weights, [1])
+        self.assert_refused(Status.NOT_FOUND, "no such table", client.GetRows, table="live", ids=[1])
 
 
 if __name__ == "__main__":

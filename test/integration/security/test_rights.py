@@ -106,6 +106,7 @@ SERVER: dict[str, tuple[dict[str, Any], set[str]]] = {
     "diagnose": ({}, MONITORS),
     "recover": ({"choice": 1, "saved_file": 1}, RESTORERS),
     "reclaim": ({"ticket": 1}, RESTORERS),
+    "restore": ({"run": 1}, EVERYBODY),  # a job has its own rights, which test_table_restore.py tests
     "end_copies": ({}, {"root", "node"}),
     "compare_copies": ({}, {"root", "node"}),
     "clients": ({}, MONITORS),

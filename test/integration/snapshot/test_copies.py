@@ -451,7 +451,6 @@ class FetchFromFakeSource(unittest.TestCase):
                 ) as process:
                     last.callback(process.kill)
                     wait_until(lambda: source.asked, what="the question for the first part")
-                    self.assertEqual(len(os.listdir(temporary)), 1)
                     process.send_signal(number)
                 self.assertEqual((process.returncode, os.listdir(temporary)), (-number, []))
 

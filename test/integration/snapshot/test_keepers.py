@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Only the first machines keep snapshots, or all machines share one directory."""
 
+import contextlib
 import json
 import os
 import select
@@ -130,7 +131,13 @@ class Keepers(unittest.TestCase):
         fetch = subprocess.Popen(command, stdout=subprocess.PIPE, env={**os.environ, "TMPDIR": temporary})
         self.enterContext(fetch)
         self.addCleanup(fetch.kill)
-        while not os.listdir(temporary) and not select.select([fetch.stdout], [], [], 0.0002)[0]:
+
+        def has_temporary_file() -> bool:
+            with contextlib.suppress(OSError):  # descriptors come and go
+                return any(os.readlink(fd).startswith(temporary) for fd in os.scandir(f"/proc/{fetch.pid}/fd"))
+            return False
+
+        while not has_temporary_file() and not select.select([fetch.stdout], [], [], 0.0002)[0]:
             pass
         fetch.send_signal(signal.SIGSTOP)
         return fetch

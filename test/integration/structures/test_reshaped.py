@@ -91,15 +91,17 @@ class Resizing(unittest.TestCase):
                 grid.mcomp("load", file, 0)
                 self.assert_intact(grid, moved=size == 8)
 
-    def test_dictionary_that_fits_on_no_node_is_reported(self) -> None:
+    def test_dictionary_that_fits_on_no_node_is_refused(self) -> None:
         file = os.path.join(self.grid.path("snapshots"), take(self.grid)["take_snapshot"]["file"])
         with Grid(nodes=16, segment_size=f"{2 * SCALE}MiB") as grid:
-            done = grid.mcomp("snapshot", "restore", "--yes", file)
+            grid.mcomp("dict", "put", "before", "key", "kept")
+            done = grid.mcomp("snapshot", "restore", "--yes", file, check=False)
+            self.assertEqual(done.returncode, 1)
             self.assertRegex(
                 done.stderr.decode(),
-                "the region dict/(first|second) cannot be used: it has to be on one node, and fits on none of them",
+                "needs larger nodes.*dict/(first|second) cannot be used.*fits on none of them; nothing was changed",
             )
-            self.assertEqual(len(grid.mcomp("dict", "save", "third", "-").stdout.splitlines()), 1000)
+            self.assertIn(b"kept", grid.mcomp("dict", "get", "before", "key").stdout)
 
 
 if __name__ == "__main__":

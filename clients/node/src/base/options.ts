@@ -30,6 +30,7 @@ export const OPTIONS = {
     commit: [...CALL, "attempts", "waitMs"],
     map: [...CALL, "sinceRound"],
     snapshot: [...CALL, "label"],
+    restore: [...CALL, "tables", "dtype"],
     lock: [...CALL, "shared", "wait", "name", "leaseMs"],
     region: ["length", "type", "shape", "alignment", "node", "at", "orOpen"],
     dict: ["size", "nodes", "expireMs", "keys"],

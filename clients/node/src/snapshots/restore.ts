@@ -6,8 +6,9 @@ import type {GridConfig} from "../base/config.js";
 import {crc32c} from "../base/crc32c.js";
 import {hasStatus, McompError} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
+import {split} from "../base/names.js";
 import {type Response, RestoreEnd_Phase as Phase, RestoreState, type StatusResult} from "../gen/mcomp_pb.js";
-import {Directory, ENTRY_BYTES, HEADER_BYTES, PAGE as DIRECTORY_PAGE, type Patch} from "../regions/directory.js";
+import {Directory, ENTRY_BYTES, HEADER_BYTES, PAGE as DIRECTORY_PAGE, type Patch, State} from "../regions/directory.js";
 import type {Op} from "../wire/frame.js";
 import {PAGE, type SnapshotFile} from "./snapshot.js";
 
@@ -25,8 +26,10 @@ export interface Restored {
     readonly zeroedBytes: bigint;
     /** True if an earlier call had already sent all data, and this one only told the nodes to resume service. */
     readonly finishedEarlierRun: boolean;
-    /** Why the region names were lost in restoring into a grid of a different shape. Absent if they were kept. */
+    /** Why a damaged region directory could not be moved into a grid of a different shape. Usually absent. */
     readonly regionsLost?: string;
+    /** With `tables`, the number of rows in each target. */
+    readonly rows?: Readonly<Record<string, number>>;
 }
 
 /** The contents of one RestoreData request: data, followed by a number of zero bytes. */
@@ -67,7 +70,7 @@ export function checkFit(file: SnapshotFile, config: GridConfig, count: number):
 }
 
 /** Returns the patches that preserve region names when the grid's shape differs from the file's. Errors: McompError
- *  DATA_LOSS. */
+ *  DATA_LOSS; FAILED_PRECONDITION if the directory does not fit, or a structure would have to move. */
 async function relocateDirectory(
     file: SnapshotFile,
     config: GridConfig,
@@ -82,12 +85,22 @@ async function relocateDirectory(
         return {patches: [], ...(hasStatus(error, "NOT_FOUND") ? {} : {regionsLost: (error as Error).message})};
     }
     const entries = await file.read(file.size - DIRECTORY_PAGE - BigInt(length), length);
+    let directory: Directory;
     try {
-        const directory = Directory.fromHeader(file.size, file.segmentSize, header).decode(entries);
-        return {patches: directory.relocationPatches(segmentSize * BigInt(nodes.length), segmentSize)};
+        directory = Directory.fromHeader(file.size, file.segmentSize, header).decode(entries);
     } catch (error) {
         return {patches: [], regionsLost: (error as Error).message};
     }
+    for (const {name, address, length, type, state} of directory.entries) {
+        const first = address / segmentSize,
+            last = (address + length - 1n) / segmentSize;
+        if (first !== last && state === State.IN_USE && !type && split(name)[0])
+            throw new McompError({
+                status: "FAILED_PRECONDITION",
+                text: `${name} would extend from node ${first} to node ${last}, and be unusable: use 'mcomp snapshot restore', which moves it`,
+            });
+    }
+    return {patches: directory.relocationPatches(segmentSize * BigInt(nodes.length), segmentSize)};
 }
 
 /** Yields the runs of non-zero pages in [begin, end), with the patches applied. `patches` must be sorted by address. */

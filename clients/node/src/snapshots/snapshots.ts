@@ -18,15 +18,7 @@ const LEADER_CHANGES_MAX = 8; // leader changes to follow before giving up
 const REBUILD_POLL_MS = 50; // interval between polls while a node rebuilds a past state
 
 /** Tells labels from file names. The nodes check the details. */
-const isLabel = (text: string): boolean => /^([\w.-]+:)?[A-Za-z][\w-]*$/.test(text);
-
-/** Returns true if `text` is a label rather than a path. A file takes precedence. */
-export const namesLabel = async (text: string): Promise<boolean> =>
-    isLabel(text) &&
-    !(await stat(text).then(
-        (found) => found.isFile(),
-        () => false,
-    ));
+export const isLabel = (text: string): boolean => /^([\w.-]+:)?[A-Za-z][\w-]*$/.test(text);
 
 /** Returns the label. Errors: TypeError. */
 export function checkLabel(label: unknown): string {

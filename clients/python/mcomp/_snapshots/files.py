@@ -154,11 +154,6 @@ async def resolve_file(options: Options, file: SnapshotRef, timeout: float) -> S
     return file
 
 
-def is_local(snapshot: SnapshotRef) -> bool:
-    """Returns true for the path of a local file."""
-    return isinstance(snapshot, str) and (not LABEL.fullmatch(snapshot) or os.path.isfile(snapshot))
-
-
 async def check_is_no_label(options: Options, path: str | os.PathLike[str], timeout: float) -> None:
     """Raises InvalidArgument if the path of a local file is also a label."""
     if isinstance(path, str) and LABEL.fullmatch(path):

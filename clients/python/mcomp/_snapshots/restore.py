@@ -1,16 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Restores a snapshot file into a running grid; docs/reference/protocol.md gives the invariants between the steps. The
+"""Restores a local snapshot file into a running grid; docs/reference/protocol.md gives the invariants between the steps. The
 file is read only as fast as the nodes accept it, so memory use is bounded."""
 
 from __future__ import annotations
 
 import random
 import struct
+import types
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from .._base import wire
+from .._base import names, wire
 from .._base.status import NodeStatus, RestoreState
 from .._conn.ops import Piece, PlainOp, Why
 from .._data import regions
@@ -30,12 +31,17 @@ CHECKSUM_PREFIX = struct.Struct("<2Q")
 ZERO_PAGE = bytes(PAGE_BYTES)
 
 
-class Restored(NamedTuple):
-    """The result of :meth:`Grid.restore_snapshot`."""
-
+class _Transferred(NamedTuple):
     stored_bytes: int  #: bytes sent to the nodes
     zeroed_bytes: int  #: bytes that the nodes zeroed without receiving them
     finished_earlier_run: bool  #: true if an earlier call had transferred all data, and this one only resumed service
+
+
+class Restored(_Transferred):
+    """The result of :meth:`Grid.restore_snapshot`. The fields of the tuple describe a restore of the whole grid."""
+
+    #: With ``tables``, the number of rows in each target.
+    rows: Mapping[str, int] = types.MappingProxyType({})
 
 
 class Chunk(NamedTuple):
@@ -92,7 +98,7 @@ def find_interrupted_restore(snapshot: Snapshot, nodes: Sequence[NodeStatus]) ->
 
 def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, bytes]]:
     """Returns the (address, bytes) patches that move the region directory when the grid's shape differs from the
-    snapshot's. Raises FailedPrecondition if the regions would lose their names."""
+    snapshot's. Raises FailedPrecondition if the regions would lose their names, or a structure would have to move."""
     old = snapshot.header
     if _has_same_shape(snapshot, config):
         return []
@@ -100,7 +106,7 @@ def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, byt
     try:
         directory = regions.Directory(snapshot.size, old.segment_size, header)
         entries = snapshot.read(directory.address_of(directory.used - 1), directory.used * regions.ENTRY_BYTES)
-        return regions.relocate_directory(directory.decode(entries), config.size, config.segment_size)
+        patches = regions.relocate_directory(directory.decode(entries), config.size, config.segment_size)
     except NotFound:
         return []
     except (DataLoss, FailedPrecondition) as error:
@@ -108,6 +114,14 @@ def directory_patches(snapshot: Snapshot, config: Config) -> list[tuple[int, byt
             f"the regions would lose their names ({error}); nothing was changed: restore the snapshot into a grid with "
             f"its own number of nodes and segment_size = {old.segment_size}"
         ) from None
+    for info in directory.regions():
+        first, last = (address // config.segment_size for address in (info.address, info.end - 1))
+        if first != last and names.split(info.name)[0] and not info.dtype:
+            raise FailedPrecondition(
+                f"{info.name} would extend from node {first} to node {last}, and be unusable; nothing was changed: use "
+                "'mcomp snapshot restore', which moves it"
+            )
+    return patches
 
 
 def _node_chunks(snapshot: Snapshot, changed: Sequence[tuple[int, bytes]], address: int, end: int) -> Iterator[Chunk]:

@@ -59,9 +59,11 @@ def gather(table: TableParts, ids: Ids, with_state: bool = False) -> Steps[tuple
     floats = table.description.row_floats if with_state else table.description.width
     out, found = np.empty((len(ids), floats), "<f4"), np.empty(len(ids), bool)
     rows, suffix = out.view(f"V{4 * floats}").ravel(), b"\x10\x01" if with_state else b""
-    retries, left = NO_RETRIES, None
+    retries, left, earlier = NO_RETRIES, None, None
     while len(ids):
         layout = table.layout or (yield from table.get_layout())
+        if earlier is not None and len({toggle_id(part.id, part.info) for part in (earlier, layout.parts[0])}) > 1:
+            left = None  # a restore has replaced the table, and all rows must come from the same one
         questions, places, moved = [], [], []
         for group in route(layout, table.grid.config.segment_size, ids, left, False):
             count = max(1, table.get_request_bytes(group.node) // (rows.itemsize + 1 + ids.bytes_max))
@@ -77,7 +79,7 @@ def gather(table: TableParts, ids: Ids, with_state: bool = False) -> Steps[tuple
         if not moved:
             break
         table.forget_parts(layout, [part for parts, _ in moved for part in parts])
-        left = np.concatenate([positions for _, positions in moved])
+        left, earlier = np.concatenate([positions for _, positions in moved]), layout.parts[0]
         retries = yield from retries.pause(f"a part of {table.name} keeps moving")
     return out.reshape(*ids.shape, floats), found.reshape(ids.shape)
 

@@ -24,6 +24,7 @@ static const struct method methods[] = {
     GRID(TakeLabeledSnapshot, take_labeled_snapshot, METHOD_NO_DEFAULT_DEADLINE),
     GRID(DeleteLabel, delete_label, 0),
     GRID(ListSnapshots, list_snapshots, METHOD_READ_ONLY),
+    GRID(RestoreSnapshot, restore_snapshot, METHOD_NO_DEFAULT_DEADLINE),
     GRID(FetchSnapshot, fetch_snapshot, METHOD_NO_DEFAULT_DEADLINE | METHOD_READ_ONLY),
 
     GRID(Get, get, METHOD_READ_ONLY),

@@ -32,9 +32,9 @@ const struct method *method_list(size_t *count);
 /* bytes.c */
 rpc_handler handle_read, handle_write, handle_get_grid;
 
-/* snapshots.c, fetch_snapshot.c */
+/* snapshots.c, fetch_snapshot.c, restore_snapshot.c */
 rpc_handler handle_take_snapshot, handle_take_labeled_snapshot, handle_delete_label, handle_list_snapshots,
-    handle_fetch_snapshot;
+    handle_fetch_snapshot, handle_restore_snapshot;
 
 /* dictionaries.c, scan.c, clear.c, rate_limit.c */
 rpc_handler handle_get, handle_put, handle_delete, handle_increment, handle_set_ttl, handle_scan, handle_clear,

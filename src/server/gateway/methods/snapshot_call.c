@@ -31,18 +31,6 @@ static bool has_snapshot_processes(const struct config *config)
     return false;
 }
 
-/** Copies what is needed to reach the snapshot processes. The node count of the copy is fixed, because arrays are sized
- *  by it. */
-static void copy_nodes(struct config *copy, const struct config *config)
-{
-    snprintf(copy->path, sizeof copy->path, "mcomp.cfg");
-    memcpy(copy->grid, config->grid, sizeof copy->grid);
-    copy->segment_size = config->segment_size;
-    copy->nodes = config_node_count(config);
-    copy->node = config->node;
-    copy->address_table = config->address_table;
-}
-
 static void act_as_caller(struct exchange_proxy *proxy, const struct mcomp *grid)
 {
     proxy->tls = grid->security;
@@ -119,7 +107,7 @@ void *snapshot_call_create(struct rpc *rpc, const struct snapshot_method *method
     call->method = method;
     call->next = calls;
     calls = call;
-    copy_nodes(&call->config, rpc_config(rpc));
+    exchange_copy_nodes(&call->config, rpc_config(rpc));
     act_as_caller(&call->proxy, rpc_grid(rpc));
     call->proxy.cancel_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (call->proxy.cancel_fd < 0) {

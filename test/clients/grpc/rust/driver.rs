@@ -56,6 +56,7 @@ async fn call(
         TakeLabeledSnapshot => take_labeled_snapshot,
         DeleteLabel => delete_label,
         ListSnapshots => list_snapshots,
+        RestoreSnapshot => restore_snapshot,
         Get => get,
         Put => put,
         Delete => delete,

@@ -80,6 +80,8 @@ def rows():
         {"connection": 1, "user": "user ana", "grpc": True}, {"connection": 2, "user": "user ana", "via": "node 1"}]}}
     yield "impersonate_result", {"id": 27, "status": "STATUS_OK", "impersonate": {}}
     yield from region_rows()
+    outcome = {"job": 7, "done": True, "status": "STATUS_OK", "message": "a warning", "changed": True, "file": "f", "cutUtcNs": 1, "rows": [2, 3]}
+    yield "restore_result", {"id": 27, "status": "STATUS_OK", "restore": {**outcome, "storedBytes": 4, "zeroedBytes": 5, "finishedEarlierRun": True}}
     yield "reclaim_result", {"id": 27, "status": "STATUS_OK", "reclaim": {"ticket": 7}}
     yield "end_copies_result", {"id": 27, "status": "STATUS_OK", "endCopies": {"done": True, "waits": "the home process is taking over"}}
     yield "compare_copies_result", {"id": 27, "status": "STATUS_OK", "compareCopies": {"ticket": 7, "repairedBytes": 65536}}

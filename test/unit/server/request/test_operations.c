@@ -50,6 +50,7 @@ static const struct expected {
     {"clients", "clients", "other", false, true},
     {"end_clients", "end-clients", "other", false, false},
     {"reclaim", "reclaim", "other", false, true},
+    {"restore", "restore", "other", false, true},
     {"end_copies", "end-copies", "other", false, true},
     {"compare_copies", "compare-copies", "other", false, true},
     {"new_region_epoch", "new-region-epoch", "other", false, true},

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Reads the weights of a table in a snapshot. Errors: DATA_LOSS; those of snapshot_reader_read(). */
-#ifndef CLI_TABLE_STORED_TABLE_H
-#define CLI_TABLE_STORED_TABLE_H
+/** Reads the rows of a table in a snapshot. Errors: DATA_LOSS; those of snapshot_reader_read(). */
+#ifndef RESTORE_TABLES_STORED_TABLE_H
+#define RESTORE_TABLES_STORED_TABLE_H
 
 #include "core/structures/table.h"
 #include "storage/snapshot/file.h"
@@ -9,6 +9,7 @@
 struct stored_table {
     struct snapshot_reader *reader; /* borrowed */
     struct table_format format;
+    bool is_suspect; /* A recovery could not verify the name of a part. */
     uint32_t part_count;
     struct stored_table_part {
         uint64_t address;
@@ -28,8 +29,20 @@ MUST_CHECK enum mcomp_status stored_table_get(const struct stored_table *table, 
 /** Receives a row, which is valid until it returns. */
 typedef void table_row_visitor(void *arg, struct table_id id, const float *weights);
 
-/** Visits the rows whose ids have their CRC-32 in `range`, in the order of the file. Unless `needs_weights` is set, the
- *  visitor gets NULL for them. */
+struct stored_table_walk {
+    struct hash_range range; /* Selects the rows by the CRC-32 of their ids. */
+    uint32_t floats;         /* How much of each row to read: its width, table_row_floats(), or 0 to pass NULL. */
+    table_row_visitor *visit;
+    void *arg;
+    const bool *is_stopped; /* Optional. The walk ends with OK soon after the visitor has set this. */
+};
+
+/** Visits rows. The parts take turns, since a growing table should get rows from all hash ranges evenly. Rows that span
+ *  several entries take up to 16 passes, each of which holds its share of one part in memory. */
+MUST_CHECK enum mcomp_status stored_table_walk(const struct stored_table *table, const struct stored_table_walk *walk,
+                                               struct err *err);
+
+/** Like stored_table_walk(), for the weights or only the ids. */
 MUST_CHECK enum mcomp_status stored_table_visit(const struct stored_table *table, struct hash_range range,
                                                 bool needs_weights, table_row_visitor *visit, void *arg,
                                                 struct err *err);

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/table/seed_file.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "base/units.h"
+#include "cli/data/local_file.h"
+
+#define KEY "mcomp_table"
+#define PATH_BYTES (PATH_MAX + sizeof ".json")
+
+enum mcomp_status seed_file_write(const char *rows_path, const struct table_format *format, struct err *err)
+{
+    char path[PATH_BYTES], text[192];
+    struct stat info;
+    if (stat(rows_path, &info) != 0 || !S_ISREG(info.st_mode) ||
+        strncmp(rows_path, "/dev/fd/", strlen("/dev/fd/")) == 0 || strcmp(rows_path, "/dev/stdout") == 0)
+        return MCOMP_OK;
+    snprintf(path, sizeof path, "%s.json", rows_path);
+    /* The seed is a string, since many readers of JSON round numbers of 64 bits. */
+    snprintf(text, sizeof text,
+             "{\"" KEY "\": {\"width\": %" PRIu32 ", \"seed\": \"%" PRIu64
+             "\", \"scale\": %.17g, \"track_idle\": %s}}\n",
+             format->width, format->seed, format->scale, format->track_idle ? "true" : "false");
+    return output_file_write_text(path, text, 0600, err);
+}
+
+enum mcomp_status seed_file_read(const char *rows_path, struct table_format *format, struct err *err)
+{
+    char path[PATH_BYTES];
+    struct table_format saved = *format;
+    json_int_t width = 0;
+    const char *seed;
+    int tracks_idle = 0;
+    snprintf(path, sizeof path, "%s.json", rows_path);
+    json_t *root = json_load_file(path, 0, NULL), *table = json_object_get(root, KEY);
+    const bool is_valid = !table || (json_unpack(table, "{s:I, s:s, s:F, s?b}", "width", &width, "seed", &seed, "scale",
+                                                 &saved.scale, "track_idle", &tracks_idle) == 0 &&
+                                     units_parse_integer(seed, &saved.seed, err) == MCOMP_OK);
+    json_decref(root);
+    if (!is_valid)
+        return err_set(err, MCOMP_INVALID_ARGUMENT, "%s is damaged: remove it", path);
+    saved.track_idle = tracks_idle != 0;
+    if (width == format->width) /* Otherwise, the rows have been overwritten since. */
+        *format = saved;
+    return MCOMP_OK;
+}
