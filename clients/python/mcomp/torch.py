@@ -66,6 +66,7 @@ class _TableModule(torch.nn.Module):  # type: ignore[misc]
         include_last_offset: bool = False,
         device: Any = None,
         dtype: torch.dtype | None = None,
+        checkpoint_rows: bool = False,
         external_rows: bool = False,
     ) -> None:
         super().__init__()
@@ -73,7 +74,7 @@ class _TableModule(torch.nn.Module):  # type: ignore[misc]
             raise ValueError(f"the mode is {mode!r}: use 'sum', 'mean' or 'max'")
         self.padding_idx, self.max_norm, self.norm_type = padding_idx, max_norm, norm_type
         self.scale_grad_by_freq, self.mode, self.include_last_offset = scale_grad_by_freq, mode, include_last_offset
-        self.sparse, self.external_rows = sparse, external_rows
+        self.sparse, self.checkpoint_rows, self.external_rows = sparse, checkpoint_rows, external_rows
         self._dtype = dtype or torch.get_default_dtype()
         self.tables = torch.nn.ModuleList()
         self._numbers: dict[str, int] = {}  # of each feature's table in `tables`
@@ -144,19 +145,19 @@ class _TableModule(torch.nn.Module):  # type: ignore[misc]
         firsts = {number: feature for feature, number in reversed(self._numbers.items())}
         return [(f"{prefix}{firsts[number]}.", module.rows.table) for number, module in enumerate(self.tables)]
 
-    def _explain_missing_rows(self, what: str) -> str:
+    def _explain_missing_rows(self, what: str, remedy: str = "") -> str:
         names = ", ".join(repr(module.rows.table.name) for module in self.tables)
         return (
-            f"{what} would lack the rows of the table {names}: save them with grid.take_snapshot(label=...), "
+            f"{what} would lack the rows of the table {names}: {remedy}save them with grid.take_snapshot(label=...), "
             "and create the module with external_rows=True"
         )
 
     def _save_to_state_dict(self, destination: dict[str, Any], prefix: str, keep_vars: bool) -> None:
-        if not self.external_rows:
-            raise TypeError(self._explain_missing_rows("the state"))
+        if not (self.checkpoint_rows or self.external_rows):
+            raise TypeError(self._explain_missing_rows("the state", "create the module with checkpoint_rows=True, or "))
         super()._save_to_state_dict(destination, prefix, keep_vars)
         for start, table in self._list_tables(prefix):
-            saved = checkpoint.save_mark(table)
+            saved = checkpoint.save_rows(table) if self.checkpoint_rows else checkpoint.save_mark(table)
             destination.update({start + key: tensor for key, tensor in saved.items()})
 
     def _load_from_state_dict(
@@ -164,8 +165,18 @@ class _TableModule(torch.nn.Module):  # type: ignore[misc]
     ) -> None:
         state.pop(f"{prefix}proxy", None)  # checkpoints of version 0.9 have this parameter, which meant nothing
         for start, table in self._list_tables(prefix):
+            saved = {key: state.pop(start + key) for key in checkpoint.ROW_KEYS if start + key in state}
             mark = state.pop(start + checkpoint.MARK_KEY, None)
-            if mark is not None:
+            if saved and not self.checkpoint_rows:
+                raise RuntimeError(
+                    f"the state has rows for the table {table.name!r}. To replace the table with them, create the "
+                    f"module with checkpoint_rows=True. To keep it, remove the keys that begin with {start!r}"
+                )
+            if len(saved) == len(checkpoint.ROW_KEYS):
+                checkpoint.load_rows(table, saved)
+            elif saved or (self.checkpoint_rows and not self.external_rows):
+                missing += [start + key for key in checkpoint.ROW_KEYS if key not in saved]
+            elif mark is not None:
                 checkpoint.check_mark(table, mark)
         super()._load_from_state_dict(state, prefix, metadata, strict, missing, *lists)
 
@@ -196,6 +207,8 @@ class Embedding(_SingleTableModule):
     ``padding_idx``: an id that gets no gradient. Its row is zero unless the table stores one.
     ``max_norm``: rows with a larger norm are scaled down in the table when they are looked up.
     ``sparse``: has no effect, since only the rows of the batch have a gradient.
+    ``checkpoint_rows``: ``state_dict()`` holds the rows and their optimizer's state, and ``load_state_dict()`` replaces
+    the table with them.
     ``external_rows``: the rows are saved in another way, such as a snapshot. This allows a ``state_dict()`` without them,
     and copies and pickles, which use the same table.
     """
@@ -211,6 +224,7 @@ class Embedding(_SingleTableModule):
         *,
         device: Any = None,
         dtype: torch.dtype | None = None,
+        checkpoint_rows: bool = False,
         external_rows: bool = False,
     ) -> None:
         super().__init__(
@@ -222,6 +236,7 @@ class Embedding(_SingleTableModule):
             sparse=sparse,
             device=device,
             dtype=dtype,
+            checkpoint_rows=checkpoint_rows,
             external_rows=external_rows,
         )
 
@@ -260,6 +275,7 @@ class EmbeddingBag(_SingleTableModule):
         padding_idx: int | str | None = None,
         device: Any = None,
         dtype: torch.dtype | None = None,
+        checkpoint_rows: bool = False,
         external_rows: bool = False,
     ) -> None:
         super().__init__(
@@ -273,6 +289,7 @@ class EmbeddingBag(_SingleTableModule):
             include_last_offset=include_last_offset,
             device=device,
             dtype=dtype,
+            checkpoint_rows=checkpoint_rows,
             external_rows=external_rows,
         )
 

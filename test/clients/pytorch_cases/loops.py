@@ -422,6 +422,26 @@ def with_lightning(kit, is_scheduled=False, **options):
     return module.model
 
 
+def with_lightning_checkpoints(kit):
+    """Searches for a learning rate, stops early, and returns to the best epoch."""
+    from lightning.pytorch import callbacks, tuner
+
+    model = Model(kit)
+    if kit.form != "torch":
+        model.first = mcomp.torch.Embedding(kit.table, checkpoint_rows=True)
+    module, data = create_lightning_module(kit, model), torch.utils.data.DataLoader(list(batches()), None)
+    module.on_train_epoch_end = lambda: module.log("score", abs(module.current_epoch - 1.0))
+    with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings(action="ignore"):
+        best = callbacks.ModelCheckpoint(monitor="score")
+        trainer = create_trainer(folder, max_epochs=9, callbacks=[best, callbacks.EarlyStopping("score", patience=2)])
+        tuner.Tuner(trainer).lr_find(module, data, num_training=5, update_attr=False)
+        trainer.fit(module, data)
+        assert trainer.current_epoch == 4
+        module.test_step = lambda *_: None
+        trainer.test(module, data, ckpt_path="best", verbose=False)
+    return model
+
+
 def with_accelerate(kit, precision, is_guarded=True):
     import accelerate
 

@@ -177,12 +177,35 @@ class Checkpoints(GridCase):
         module(IDS).sum().backward()
         for save in copy.deepcopy, pickle.dumps, Embedding.state_dict:
             self.assertRaisesRegex(TypeError, "lack the rows", save, module)
+        module.checkpoint_rows = True
+        self.assertRaisesRegex(TypeError, "lack the rows", copy.deepcopy, module)
         module.external_rows = True
         for number, other in enumerate((copy.deepcopy(module), pickle.loads(pickle.dumps(module))), 1):
             train(other, create_optimizer(other))
             assert_array_equal(module.table[IDS], -number)
             other.requires_grad_(False)
             self.assertTrue(module(IDS).requires_grad)
+
+    def test_a_state_with_rows_replaces_the_table(self):
+        for ids, old, new in ("int64", [-5, 2], [2, 9]), ("uint64", [2**63, 2], [2, 9]), (str, ["ä", "b"], ["b", "c"]):
+            table = self.create_table(optimizer=mcomp.Adam(0.1), ids=ids)
+            module = Embedding(table, checkpoint_rows=True)
+            optimizer, empty = create_optimizer(module), module.state_dict()
+            train(module, optimizer, old)
+            state = through_a_file(module.state_dict())
+            train(module, optimizer, new)
+            self.assertRaisesRegex(RuntimeError, "checkpoint_rows=True", Embedding(table).load_state_dict, state)
+            self.assertRaisesRegex(RuntimeError, "Missing key", module.load_state_dict, {})
+            spoiled = {**state, "table.rows": state["table.rows"] * torch.nan}
+            self.assertRaises(ValueError, module.load_state_dict, spoiled)
+            self.assertEqual(len(table), 3)
+            module.load_state_dict(state)
+            self.assertEqual(table.lookup([*old, new[1]])[1].tolist(), [True, True, False])
+            torch.testing.assert_close(module.state_dict(), state, rtol=0, atol=0)
+            module.load_state_dict(empty)
+            self.assertEqual(len(table), 0)
+        other = Embedding(self.create_table(optimizer=mcomp.Adam(0.1), ids=str), checkpoint_rows=True)
+        self.assertRaisesRegex(RuntimeError, "do not fit", other.load_state_dict, state)
 
     def test_external_rows_must_not_be_newer(self):
         table = self.create_table()

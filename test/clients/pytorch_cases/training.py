@@ -110,6 +110,7 @@ WAYS = {
         partial(loops.with_lightning, precision="16-mixed", gradient_clip_val=0.1), tolerance=3e-2, is_slow=True
     ),
     "Lightning, a scheduler": Way(partial(loops.with_lightning, is_scheduled=True), step=SCHEDULED, is_slow=True),
+    "Lightning, lr_find, early stopping, the best checkpoint": Way(loops.with_lightning_checkpoints, step=UNTESTED),
     "accelerate": Way(partial(loops.with_accelerate, precision="no")),
     "accelerate, fp16": Way(partial(loops.with_accelerate, precision="fp16"), tolerance=3e-2, is_slow=True),
     "accelerate, bf16": Way(partial(loops.with_accelerate, precision="bf16"), tolerance=3e-2, is_slow=True),
