@@ -22,8 +22,9 @@ bool downgrade_is_requested(void)
 
 const char *downgrade_describe(bool has_updates)
 {
-    return has_updates
-               ? "it is still being prepared for a downgrade to 0.9: wait for its checkpoint"
-               : "it is ready for a downgrade to 0.9, which slows array updates. If you stay with this version, "
-                 "delete the file '" DOWNGRADE_FILE "' from the state directory";
+    if (has_updates)
+        return "it is still being prepared for a downgrade to 0.9: create the file '" DOWNGRADE_FILE
+               "' on every machine, and wait for a checkpoint";
+    return "it is ready for a downgrade to 0.9, which must be true of every node. To stay with this version instead, "
+           "delete the file '" DOWNGRADE_FILE "', which slows array updates";
 }

@@ -3,6 +3,7 @@
 
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "base/lock_guard.h"
@@ -11,10 +12,11 @@
 #include "config/addresses.h"
 #include "net/link/resolver.h"
 #include "net/wire/wire.h"
+#include "server/journal/downgrade.h"
 #include "server/monitor/periodic.h"
 
 #define TIMEOUT_NS (2 * NS_PER_S)
-#define RETRY_NS NS_PER_S         /* Between the queries of a process that has not passed. */
+#define RETRY_NS NS_PER_S         /* Between the rounds while a process has not passed. */
 #define REPEAT_NS (10 * NS_PER_S) /* Between the queries of processes that have, in case one is downgraded. */
 #define ADDRESSES_MAX 4u
 #define RESPONSE_BYTES_MAX (1u << 20)
@@ -86,7 +88,7 @@ static void query_process(uint32_t index, const struct config_endpoint *endpoint
 static uint64_t run_round(void)
 {
     struct config_endpoint endpoint;
-    bool passes = true;
+    bool passes = !downgrade_is_requested();
     uint32_t index = 0;
     for (; passes && get_endpoint(index, &endpoint); index++) {
         if (endpoint.port && (!logs_updates[index] || index == turn))
@@ -94,6 +96,8 @@ static uint64_t run_round(void)
         passes = !endpoint.port || logs_updates[index];
     }
     turn = turn + 1 < index ? turn + 1 : 0;
+    if (!passes) /* any of the others may be downgraded before the next pass */
+        memset(logs_updates, 0, sizeof logs_updates);
     atomic_store(&has_passed, passes);
     return passes ? REPEAT_NS : RETRY_NS;
 }

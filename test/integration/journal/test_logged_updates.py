@@ -94,6 +94,17 @@ class LoggedUpdates(unittest.TestCase):
             grid.start()
             updates.verify()
 
+    @case.only_in_full_runs
+    def test_downgrade_finishes_among_frequent_checkpoints(self) -> None:
+        with (
+            Journaled(root='journal = "1s"', segment_size="4MiB", server='max_message = "1MiB"') as grid,
+            contextlib.closing(Updates(grid.config, 1)) as updates,
+        ):
+            updates.change_until_logged([grid.journal()])
+            request_downgrade(grid.config)
+            wait_until(lambda: updates.change() or not has_updates(grid.journal()), what="a journal without updates")
+            updates.verify()
+
 
 if __name__ == "__main__":
     case.main()
