@@ -262,9 +262,7 @@ class EveryMethod:
         label = f"label-{os.urandom(4).hex()}"
         labeled = call(grid.TakeLabeledSnapshot, label=label).snapshot.name
         self.assertEqual([one.name for one in call(grid.ListSnapshots).snapshots if label in one.labels], [labeled])
-        with self.assertRaises(CallError) as caught:
-            grid.RestoreSnapshot(name=label, tables=[{"source": "missing"}])
-        self.assertEqual((caught.exception.code, caught.exception.outcome), (Status.NOT_FOUND.value[0], "not-applied"))
+        self.assertEqual(grid.RestoreSnapshot(name=label, tables=[{"source": "items", "target": "live"}]).rows, [2])
         call(grid.DeleteLabel, label=label)
         name = call(grid.TakeSnapshot).snapshot.name
         self.assertIn(name, [snapshot.name for snapshot in call(grid.ListSnapshots).snapshots])

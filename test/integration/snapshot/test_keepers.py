@@ -134,7 +134,7 @@ class Keepers(unittest.TestCase):
 
         def has_temporary_file() -> bool:
             with contextlib.suppress(OSError):  # descriptors come and go
-                return any(os.readlink(fd).startswith(temporary) for fd in os.scandir(f"/proc/{fetch.pid}/fd"))
+                return any(os.readlink(fd).startswith(temporary) for fd in list(os.scandir(f"/proc/{fetch.pid}/fd")))
             return False
 
         while not has_temporary_file() and not select.select([fetch.stdout], [], [], 0.0002)[0]:
