@@ -249,7 +249,8 @@ static void resync(struct env *env)
 
 /* ---- what a power cut would leave ---- */
 
-static void store_cb(void *arg, const struct change_range *range, const uint8_t *data)
+static void store_cb(void *arg, const struct change_range *range, const uint8_t *data,
+                     const struct logged_update *update UNUSED)
 {
     struct env *env = arg;
     uint64_t offset = range->offset - env->primary->recorder->data_offset;
