@@ -246,7 +246,8 @@ async function testWriter(): Promise<void> {
 async function testResumedRestore(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.write(MIB - 2, Buffer.from("abcd"));
     const taken = await takeSnapshot(grid),
-        file = await SnapshotFile.open(await grid.fetchSnapshot(taken, servers.directory)),
+        path = await grid.fetchSnapshot(taken, servers.directory),
+        file = await SnapshotFile.open(path),
         client = await servers.open();
     await grid.write(MIB - 2, Buffer.from("lost"));
     const first = new Restore(
@@ -268,7 +269,7 @@ async function testResumedRestore(grid: Grid, servers: TestGrid): Promise<void> 
     await file.close();
     await failure(grid.read(MIB, 1, {timeoutMs: 10}));
     assert.deepEqual(
-        {...(await grid.restoreSnapshot(taken))},
+        {...(await grid.restoreSnapshot(path))},
         {storedBytes: 0n, zeroedBytes: 0n, finishedEarlierRun: true},
     );
     assert.equal((await grid.read(MIB - 2, 4)).toString(), "abcd");
