@@ -56,6 +56,7 @@ upgrade_production_grid() {
     done) &
     writer=$!
     until_true test -s acknowledged
+    sed -i 's/io_threads = "auto"/io_threads = 1/' "$root"-10.0.0.{1,2,3}/etc/mcomp/mcomp.cfg # as "Going back" says
     for host in 10.0.0.{1,2,3}; do
         install_old $host
         on $host mcomp copies --wait 4min >/dev/null
