@@ -229,6 +229,8 @@ class Examples(unittest.TestCase):
         elif where.startswith(("table ", "mcomp-table")):
             write_table_files(self.grid.directory)
             self.grid.mcomp("table", "load", "users", self.grid.path("ids.npy"), self.grid.path("rows.npy"))
+            if where in ("table save", "mcomp-table.1"):
+                self.grid.mcomp("snapshot", "now", "--label", "best")
         elif where in ("snapshot unlabel", "snapshot restore", "mcomp-snapshot.1"):
             for name in ("weights", "bias"):
                 self.grid.mcomp("region", "create", name, "4KiB", "--node", 1)
