@@ -113,11 +113,12 @@ class DurableGrid(ReplicatedGrid):
 
     def count_role_changes(self, *machines: int) -> int:
         """Returns a number that grows whenever a server on these machines logs a change of its role or its
-        partner's."""
+        partner's. A primary whose responses wait for a lost partner has not changed anything yet."""
         return sum(
-            self.processes[process].log().count("mod=copies")
+            "mod=copies" in line and "all answers wait for" not in line
             for machine in machines
             for process in self.processes_of(machine)
+            for line in self.processes[process].log().splitlines()
         )
 
     def assert_journals_match_memory(self) -> None:
