@@ -223,7 +223,7 @@ class Plugin(Checks):
         with open(os.path.join(TOP, "docs", "use", "disk.md"), encoding="utf-8") as file:
             page = file.read()
         settings = re.findall(r"^(\w+)=", told, re.M)
-        self.assertEqual(settings, ["config", "region", "offset", "size", "timeout", "trusted_network"])
+        self.assertEqual(settings, ["config", "region", "offset", "size", "timeout", "trusted_users", "trusted_network"])
         self.assertEqual(settings, re.findall(r"^\.It Cm (\w+) Ns = ", manual, re.M))
         self.assertEqual(settings, re.findall(r"^\| `(\w+)=", page, re.M))
 
