@@ -95,7 +95,7 @@ class ChangedLayout(unittest.TestCase):
         self.grid.mcomp("load", "--npy", "-", name, stdin=b"\x93NUMPY\1\0\x76\0" + header + b"\n" + data)
 
     def fill(self, name: str, byte: bytes) -> None:
-        self.grid.mcomp("write", name, stdin=byte * len(self.read(name)))
+        self.grid.mcomp("write", "--raw", name, stdin=byte * len(self.read(name)))
 
     def read(self, name: str) -> bytes:
         return self.grid.mcomp("read", name, "--raw").stdout
