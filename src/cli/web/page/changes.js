@@ -41,15 +41,19 @@ async function fetchCached(path, values) {
 }
 
 /** Fetches the current page of a region's differences, and updates the pager.
- *  @param {any} parts elements of the panel @param {string} path @param {string} name */
-async function fetchPage(parts, path, name) {
+ *  @param {any} parts elements of the panel @param {string} path @param {string} name
+ *  @param {(response: any) => boolean} [isShown] false if another view will show the region, and update the pager */
+async function fetchPage(parts, path, name, isShown = () => true) {
     const getPage = () => parts.pager.query().pages ?? "0",
         page = getPage(),
         response = await fetchCached(path, {...comparisonParams(), name, page});
-    if (page !== getPage()) return fetchPage(parts, path, name); // the user has turned the page meanwhile
-    parts.pager.update(response.has_more ? String(Number(page) + 1) : null);
+    if (page !== getPage()) return fetchPage(parts, path, name, isShown); // the user has turned the page meanwhile
+    if (isShown(response)) parts.pager.update(response.has_more ? String(Number(page) + 1) : null);
     return response;
 }
+
+/** Returns true if the region is of the requested kind at either moment. @param {any} response */
+const existsAtAll = (response) => Boolean(response.before || response.after);
 
 /** Offers the rows that differ as a JSON list.
  *  @param {any} parts @param {string} path @param {string} name @param {number} rows their number
@@ -273,6 +277,7 @@ async function fillElements(parts, name, navigation) {
         parts,
         "array-changes",
         name,
+        existsAtAll,
     );
     if (!before && !after) return false;
     const [was, is] = [before, after].map((array) =>
@@ -307,7 +312,7 @@ async function fillElements(parts, name, navigation) {
 /** Lists the changed weights of a table. Returns false if the region is no table at either moment.
  *  @param {any} parts @param {string} name @param {Navigation} navigation */
 async function fillWeights(parts, name, navigation) {
-    const {before, after, comparable, rows, ...counts} = await fetchPage(parts, "table-changes", name);
+    const {before, after, comparable, rows, ...counts} = await fetchPage(parts, "table-changes", name, existsAtAll);
     if (!before && !after) return false;
     const [was, is] = [before, after].map((one) =>
             one ? `${describeArray(one.type, one.shape)}, with ids of ${one.ids}` : "no such table",
