@@ -91,7 +91,7 @@ static void test_priority(void)
     struct mcomp_jobs *replacement;
     EXPECT(MCOMP_NOT_FOUND, mcomp_worker_take(worker, 20, &job, NULL, T, &error));
     EXPECT(MCOMP_OK, mcomp_region_drop(grid, "jobs/d", T, &error));
-    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "d", NULL, &replacement, T, &error));
+    EXPECT(MCOMP_OK, mcomp_jobs_open(grid, "d", &(struct mcomp_jobs_options){.attempts = 2}, &replacement, T, &error));
     EXPECT(MCOMP_OK, mcomp_jobs_put(replacement, mcomp_integer(5), 50, NULL, T, &error));
     mcomp_jobs_close(replacement);
     expect_job(1, 5);
