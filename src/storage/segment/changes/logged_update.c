@@ -13,10 +13,11 @@ struct encoded_update {
 };
 _Static_assert(sizeof(struct encoded_update) == 168, "format");
 
-/** These operations are part of the journal's format, so their results can never change. The others are slow. */
+/** These operations are part of the journal's format, so their results can never change. The later ones are slow,
+ *  and whether a minimum or maximum quiets a signalling NaN depends on the compiler. */
 static bool is_logged_operation(uint32_t op)
 {
-    return op >= UPDATE_ADD && op <= UPDATE_SHIFT_RIGHT;
+    return op >= UPDATE_ADD && op <= UPDATE_SHIFT_RIGHT && op != UPDATE_MINIMUM && op != UPDATE_MAXIMUM;
 }
 
 static bool is_aligned(const struct numeric_update *update, uint64_t offset)

@@ -99,9 +99,11 @@ static void new_nan_records_the_result(void **state)
     assert_false(is_logged(*state, &update, 0, LENGTH));
 }
 
-static void slow_operation_records_its_result(void **state)
+static void other_operations_record_their_results(void **state)
 {
     struct numeric_update update = add_one;
+    for (update.op = UPDATE_MINIMUM; update.op <= UPDATE_MAXIMUM; update.op++)
+        assert_false(is_logged(*state, &update, 0, LENGTH));
     update.type = update.operand_type = NUMBER_INT32;
     for (update.op = UPDATE_POWER; update.op < UPDATE_OP_END; update.op++)
         assert_false(is_logged(*state, &update, 0, LENGTH));
@@ -305,7 +307,7 @@ int main(int argc, char **argv)
         TEST(unaligned_update_records_its_result),
         TEST(nan_operand_records_the_result),
         TEST(new_nan_records_the_result),
-        TEST(slow_operation_records_its_result),
+        TEST(other_operations_record_their_results),
         TEST(record_grows_with_the_time_of_its_update),
         TEST(backup_and_past_compute_the_same_bytes),
         cmocka_unit_test_setup_teardown(replay_is_exact_if_updates_overlap_its_checkpoint, tape_setup, tape_teardown),
