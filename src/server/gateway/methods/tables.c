@@ -37,7 +37,8 @@ static bool has_suitable_ids(const struct table_format *format, const Mcomp__Api
     return !list || !(format->id_type == TABLE_TEXT ? list->n_ids : list->n_text_ids);
 }
 
-/** Returns the ids of a request, in memory of the call. Returns NULL if it has failed the call. */
+/** Returns the ids of a request, in memory of the call. Returns NULL if it has failed the call, which may free all
+ *  of that memory. */
 static struct table_id *convert_ids(struct rpc *rpc, const struct table_format *format,
                                     const Mcomp__Api__V1__RowIds *list)
 {
@@ -76,8 +77,10 @@ static bool prepare_get(struct table_call *call, const struct table_format *form
 {
     const Mcomp__Api__V1__RowIds list = get_requested_ids(call->get);
     size_t row_bytes = format->width * sizeof(float), count = call->count = count_ids(&list);
-    if (!(call->ids = convert_ids(call->rpc, format, &list)))
+    struct table_id *ids = convert_ids(call->rpc, format, &list);
+    if (!ids)
         return false;
+    call->ids = ids;
     if (count > WEIGHTS_BYTES_MAX / row_bytes) {
         rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "a call reads up to %zu rows of this table: send fewer ids",
                  WEIGHTS_BYTES_MAX / row_bytes);
@@ -105,17 +108,22 @@ static bool prepare_search(struct table_call *call, const struct table_format *f
         rpc_fail(call->rpc, MCOMP_INVALID_ARGUMENT, "set only one of cosine and euclidean");
         return false;
     }
+    const struct table_id *exclude = convert_ids(call->rpc, format, request->exclude);
+    const struct table_id *among = exclude ? convert_ids(call->rpc, format, request->among) : NULL;
+    if (!among)
+        return false;
     call->arguments = (struct table_search){.queries = request->query,
                                             .query_count = 1,
                                             .k = (uint32_t)request->limit,
                                             .metric = request->euclidean ? MCOMP_METRIC_EUCLIDEAN
                                                       : request->cosine  ? MCOMP_METRIC_COSINE
                                                                          : MCOMP_METRIC_DOT,
+                                            .exclude = exclude,
+                                            .among = among,
                                             .exclude_count = count_ids(request->exclude),
                                             .among_count = count_ids(request->among),
                                             .has_among = request->among != NULL};
-    return (call->arguments.exclude = convert_ids(call->rpc, format, request->exclude)) &&
-           (call->arguments.among = convert_ids(call->rpc, format, request->among));
+    return true;
 }
 
 static void run_call(void *arg)
