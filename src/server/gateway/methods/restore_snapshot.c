@@ -99,19 +99,23 @@ static void continue_call(void *arg)
     }
 }
 
-/** Returns a field as a C string. Returns NULL, having failed the call, if it contains a NUL or memory is short. */
-static char *copy_text(struct rpc *rpc, ProtobufCBinaryData field)
+/** Sets *text to a field as a C string. If that contains a NUL or memory is short, fails the call and returns false.
+ *  *text is then untouched, since it may have been freed with the call. */
+static bool copy_text(struct rpc *rpc, ProtobufCBinaryData field, char **text)
 {
     if (field.len > 0 && memchr(field.data, 0, field.len)) {
         rpc_fail(rpc, MCOMP_INVALID_ARGUMENT, "a name must not contain NUL");
-        return NULL;
+        return false;
     }
-    char *text = rpc_alloc(rpc, field.len + 1);
-    if (!text)
+    char *copy = rpc_alloc(rpc, field.len + 1);
+    if (!copy) {
         rpc_fail_no_memory(rpc);
-    else if (field.len > 0)
-        memcpy(text, field.data, field.len);
-    return text;
+        return false;
+    }
+    if (field.len > 0)
+        memcpy(copy, field.data, field.len);
+    *text = copy;
+    return true;
 }
 
 void handle_restore_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
@@ -136,12 +140,12 @@ void handle_restore_snapshot(struct rpc *rpc, const ProtobufCMessage *message)
     call->spec.request_timeout_ms = REQUEST_TIMEOUT_MS;
     call->spec.n_tables = request->n_tables;
     call->spec.tables = list;
-    if (!(call->spec.snapshot = copy_text(rpc, request->name)))
+    if (!copy_text(rpc, request->name, &call->spec.snapshot))
         return;
     for (size_t i = 0; i < request->n_tables; i++) {
         mcomp__v1__restore_table__init(list[i] = &tables[i]);
-        if (!(tables[i].source = copy_text(rpc, request->tables[i]->source)) ||
-            !(tables[i].target = copy_text(rpc, request->tables[i]->target)))
+        if (!copy_text(rpc, request->tables[i]->source, &tables[i].source) ||
+            !copy_text(rpc, request->tables[i]->target, &tables[i].target))
             return;
     }
     rpc_run_blocking(rpc, send_request, continue_call, call);
