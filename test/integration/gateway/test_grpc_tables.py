@@ -77,6 +77,7 @@ class Tables(GatewayCase):
             self.assert_refused(Status.INVALID_ARGUMENT, "whole_grid", client.RestoreSnapshot, name="v1", **fields)
         self.assert_refused(Status.INVALID_ARGUMENT, "name", client.RestoreSnapshot, whole_grid=True)
         self.assert_refused(Status.NOT_FOUND, "v2", client.RestoreSnapshot, name="v2", whole_grid=True)
+        self.assert_refused(Status.INVALID_ARGUMENT, "NUL", client.RestoreSnapshot, name="v\0", whole_grid=True)
         tables = [{"source": "t", "target": "live"}]
         restored = client.RestoreSnapshot(name="v1", tables=tables, weight_type="WEIGHT_TYPE_FLOAT16")
         self.assertEqual((restored.snapshot.name, restored.rows, grid.table("live").dtype), (name, [2], "float16"))
