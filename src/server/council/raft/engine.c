@@ -556,6 +556,11 @@ void engine_tick(struct engine *engine)
      * term, each of which costs all voters a write. */
     if (engine->running && engine->raft.state == RAFT_CANDIDATE && raft_clock_ms(engine) >= raft_timeout(&engine->raft))
         engine->raft.candidate_state.in_pre_vote = true;
+    /* A follower refuses to vote while it has a leader, and libraft forgets the leader only when the follower becomes a
+     * candidate. A voter that its own log does not list never does, so it would wait forever for a dead leader. */
+    if (engine->running && engine->raft.state == RAFT_FOLLOWER &&
+        engine_voter_id(engine, engine->options->self) != engine->store.id)
+        engine->raft.follower_state.current_leader.id = 0;
     handle_event(engine, &event);
     run_maintenance(engine);
 }
