@@ -53,6 +53,7 @@ struct table_step {
     uint32_t row_count, block_count;
     uint32_t planned_rows; /* The first rows that fit into a redo record. */
     uint32_t fitting_rows; /* The first of those that also fit into their blocks. */
+    uint32_t ranges;       /* An upper bound of the stores of the planned rows, which is usually exact. */
     uint32_t rounds;       /* How often blocks were split. */
     uint32_t refusal;      /* If not 0, the transaction only records it. */
     bool is_stale;         /* Slots have moved since they were looked up. */
@@ -67,10 +68,9 @@ struct table_step {
     struct step_span span[MULTI_RANGES_MAX];
     struct step_store store[MULTI_RANGES_MAX];
     uint32_t store_count;
-    uint8_t *stored_end;
+    uint8_t *stored_end; /* Where the next entry is computed, in the redo record. */
     float sum[TABLE_WIDTH_MAX], old_row[TABLE_FLOATS_MAX], new_row[TABLE_FLOATS_MAX];
     uint8_t keys[ENTRIES_MAX * (TABLE_TEXT_BYTES_MAX + 1)]; /* Only for rows of several segments. */
-    uint8_t stored[STORED_BYTES_MAX];
 };
 
 static uint32_t segment_bytes_of(const struct table_step *step, uint32_t entry)
@@ -242,17 +242,18 @@ static bool report_damage(struct table_step *step, const struct block *block)
     return false;
 }
 
-/** Adds the ranges that an entry stores to *ranges, and reserves its space. Returns false if its block is damaged. */
-static bool plan_entry(struct table_step *step, const uint8_t *bytes, uint32_t index, uint32_t *ranges)
+/** Adds the ranges that an entry stores to step->ranges, and reserves its space. Returns false if its block is damaged.
+ */
+static bool plan_entry(struct table_step *step, const uint8_t *bytes, uint32_t index)
 {
     const struct table_entry *entry = &step->entry[index];
     struct block *block = block_of(step, index);
     bool removes = step->change.operation == TABLE_REMOVE;
     if (removes == !entry->value) { /* The block's header and links stay as they are. */
-        *ranges += !removes;
+        step->ranges += !removes;
         return true;
     }
-    *ranges += (removes ? 1 : 2) + !block->edit.bytes;
+    step->ranges += (removes ? 1 : 2) + !block->edit.bytes;
     if (!block->edit.bytes && !table_block_open(&block->edit, bytes + block->offset))
         return report_damage(step, block);
     if (!removes) {
@@ -263,14 +264,13 @@ static bool plan_entry(struct table_step *step, const uint8_t *bytes, uint32_t i
     return true;
 }
 
-/** Sets planned_rows and fitting_rows. Returns false if a block is damaged. */
+/** Sets planned_rows, fitting_rows and ranges. Returns false if a block is damaged. */
 static bool plan_rows(struct table_step *step, const uint8_t *bytes)
 {
-    uint32_t ranges = 0;
     bool fits = true;
-    step->planned_rows = step->fitting_rows = 0;
-    for (uint32_t row = 0; row < step->row_count && ranges + ENTRY_RANGES_MAX * step->segments <= MULTI_RANGES_MAX;
-         row++) {
+    step->planned_rows = step->fitting_rows = step->ranges = 0;
+    for (uint32_t row = 0;
+         row < step->row_count && step->ranges + ENTRY_RANGES_MAX * step->segments <= MULTI_RANGES_MAX; row++) {
         uint32_t first = row * step->segments, end = first + step->segments;
         for (uint32_t i = first; i < end; i++) /* Splitting a block could not take more into account. */
             if (block_of(step, i)->added_count + step->segments > DICT_PLANNED_MAX)
@@ -278,7 +278,7 @@ static bool plan_rows(struct table_step *step, const uint8_t *bytes)
         for (uint32_t i = first; i < end; i++) {
             if (!step->entry[i].value != !step->entry[first].value)
                 return report_damage(step, block_of(step, i));
-            if (!plan_entry(step, bytes, i, &ranges))
+            if (!plan_entry(step, bytes, i))
                 return false;
             fits &= !block_of(step, i)->is_full;
         }
@@ -377,7 +377,7 @@ static bool change_rows(struct table_step *step, const uint8_t *bytes)
     bool removes = step->change.operation == TABLE_REMOVE;
     *step->answer = (struct table_answer){.done = last->first + last->count};
     step->store_count = 0;
-    step->stored_end = step->stored;
+    step->stored_end = segment_get_step_buffer(step->executor->node->segment, step->executor->writer, step->ranges);
     for (uint32_t row = 0; row < step->fitting_rows; row++) {
         const uint8_t *later = step->segments == 1 && row + 2 < step->fitting_rows ? step->entry[row + 2].value : NULL;
         for (uint32_t at = 0; later && !removes && at < step->row_bytes + LINE_BYTES; at += LINE_BYTES)

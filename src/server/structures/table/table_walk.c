@@ -98,10 +98,35 @@ static enum segment_outcome list_runs(struct table_walk *walk, struct run_list *
     return SEGMENT_DONE;
 }
 
-static int compare_blocks(const void *a, const void *b)
+/** Sorts the runs by their blocks, which are below `blocks`. Returns false if out of memory. */
+static bool sort_runs(struct run_list *list, uint32_t blocks)
 {
-    uint32_t one = ((const struct slot_run *)a)->block, other = ((const struct slot_run *)b)->block;
-    return one < other ? -1 : one > other;
+    struct slot_run *from = list->run, *to = malloc(list->count * sizeof *to);
+    if (!to)
+        return false;
+    for (uint32_t shift = 0; shift < 32 && (blocks - 1) >> shift; shift += 8) { /* a radix sort */
+        size_t start[UINT8_MAX + 2] = {};
+        for (size_t i = 0; i < list->count; i++)
+            start[(uint8_t)(from[i].block >> shift) + 1]++;
+        for (size_t digit = 1; digit <= UINT8_MAX; digit++)
+            start[digit] += start[digit - 1];
+        for (size_t i = 0; i < list->count; i++)
+            to[start[(uint8_t)(from[i].block >> shift)]++] = from[i];
+        struct slot_run *sorted = to;
+        to = from;
+        from = sorted;
+    }
+    free(to);
+    *list = (struct run_list){from, list->count, list->count};
+    return true;
+}
+
+/** Prefetches what the visit of a run's block reads first. */
+static void prefetch_block(const struct table_walk *walk, const struct slot_run *run)
+{
+    const struct segment *segment = walk->executor->node->segment;
+    segment_prefetch(segment, table_part_block_offset(&walk->part, run->block));
+    segment_prefetch(segment, walk->part.structure.offset + dict_slot_offset(run->slot));
 }
 
 /* ---- blocks ---- */
@@ -183,11 +208,14 @@ static enum segment_outcome visit_runs(struct table_walk *walk, struct run_list 
     enum segment_outcome outcome = SEGMENT_DONE;
     while (list.count > 0 && outcome == SEGMENT_DONE && !walk->is_abandoned) {
         struct run_list moved = {0};
-        qsort(list.run, list.count, sizeof *list.run, compare_blocks);
+        if (!sort_runs(&list, walk->part.dict.blocks))
+            outcome = table_fail(walk->err, MCOMP_RESOURCE_EXHAUSTED, REPLY_NO_MEMORY_TEXT);
         for (size_t first = 0, end = 0; first < list.count && outcome == SEGMENT_DONE && !walk->is_abandoned;
              first = end) {
             while (end < list.count && list.run[end].block == list.run[first].block)
                 end++;
+            if (end < list.count)
+                prefetch_block(walk, &list.run[end]);
             outcome = visit_block(walk, &list.run[first], (uint32_t)(end - first), &moved);
         }
         free(list.run);

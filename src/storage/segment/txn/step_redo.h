@@ -31,7 +31,9 @@ static inline void step_fill_redo(const struct segment_step *step, const struct 
         MC_ASSERT(wide ? !MC_DEBUG || step_may_store(wide->span, step->span_count, store)
                        : step_may_store(step->span, step->span_count, store));
         redo->range[i] = (struct redo_range){store->offset, store->length};
-        memcpy(redo_data(redo) + redo->data_bytes, store->data, store->length);
+        uint8_t *to = redo_data(redo) + redo->data_bytes;
+        if (to != store->data) /* see segment_get_step_buffer() */
+            memmove(to, store->data, store->length);
         redo->data_bytes += store->length;
     }
 }

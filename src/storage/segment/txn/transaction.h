@@ -116,6 +116,10 @@ uint64_t segment_lane_prepared_ns(const struct segment *segment, uint32_t sessio
 MUST_CHECK enum segment_outcome segment_execute(struct segment *segment, uint32_t writer, const struct lane_id *id, struct segment_items *items,
                                                 struct lane_view *view, bool wait);
 
+/** Returns space in the writer's redo record for the store_bytes of a step that segment_execute() is running. The step may compute the data of its first
+ *  stores there, in their order and without gaps. If it then has exactly `stores_max` stores, that data is not copied. It must not have more. */
+uint8_t *segment_get_step_buffer(const struct segment *segment, uint32_t writer, uint32_t stores_max);
+
 /** Prepare a transaction: DONE, and *view is what is recorded: PREPARED, or ABORTED for LANE_BUSY, LANE_COMPARE, LANE_FROZEN or LANE_MEMORY (no room for its
  *  record; then nothing is locked). At most GRID_NODES_MAX participants; they are only kept. */
 MUST_CHECK enum segment_outcome segment_prepare(struct segment *segment, uint32_t writer, const struct lane_id *id, struct segment_items *items,
