@@ -47,7 +47,7 @@ def blocks(page, *headings):
     with open(os.path.join(TOP, page), encoding="utf-8") as file:
         text = file.read()
     if headings:
-        text = "".join(re.search(rf"^## {heading}$(.*?)(?:^## |\Z)", text, re.S | re.M).group(1) for heading in headings)
+        text = "".join(re.search(rf"^##? {heading}$(.*?)(?:^## |\Z)", text, re.S | re.M).group(1) for heading in headings)
     return re.findall(r"^```(console|python)\n(.*?)^```$", text, re.S | re.M)
 
 
@@ -61,6 +61,12 @@ def session(page, *headings):
         else:
             steps += re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", text, re.M)
     return [(command, output) for command, output in steps if not command.startswith(SETUP)]
+
+
+def printed(page, *headings):
+    """Returns a step that checks that the Python blocks have printed what the comments after print() show."""
+    code = "".join(text for language, text in blocks(page, *headings) if language == "python")
+    return "cat python.log", "".join(re.findall(r"print\(.*\) +# (.*\n)", code))
 
 
 @contextlib.contextmanager
@@ -127,9 +133,9 @@ class Readme(unittest.TestCase):
     @needs_python_extras
     def test_readme(self):
         with open(self.path("share.py"), "w", encoding="utf-8") as file:
-            file.write(next(text for language, text in blocks("README.md", "Try it") if language == "python"))
+            file.write(next(text for language, text in blocks("README.md", "NumPy arrays") if language == "python"))
         # If a stall makes the snapshot fail, the next attempt needs a new array.
-        share = f"{shlex.quote(sys.executable)} share.py 2>snapshot.log || mcomp region drop table >>python.log"
+        share = f"{shlex.quote(sys.executable)} share.py 2>snapshot.log || mcomp region drop counts >>python.log"
         write, note_time, *undo = session("README.md", "Dictionaries, queues and locks")
         # The README says "a few seconds later": the current second must already show the program's last write.
         in_past = 'mcomp snapshot read --raw "@$(date -Is)" dict/runs 2>>past.log | grep -qa epoch'
@@ -137,6 +143,8 @@ class Readme(unittest.TestCase):
         undo.insert(1, ("mcomp dict list runs | grep -c best", "0\n"))
         on_disk = self.enterContext(tempfile.TemporaryDirectory(dir="/var/tmp"))
         with dev_grid("--data", on_disk) as url:
+            first_steps = [*session("README.md", "Try it"), ("mcomp snapshot read --raw grid.mcsnap 0x3fffffb 10", "hello grid\n")]
+            repeat_if_late(lambda: self.run_session(first_steps, url))
             repeat_if_late(lambda: self.run_session([(share, "4.0 81920.0\n")], url))
             self.run_session([write, (wait, ""), note_time, *undo, ("mcomp jobs take reviews", "best\n")], url)
 
@@ -172,18 +180,20 @@ class Readme(unittest.TestCase):
 
     @needs_python_extras
     def test_arrays(self):
+        page = "docs/use/arrays.md"
         with open(self.path("train.py"), "w", encoding="utf-8") as file:
-            file.write(blocks("docs/use/arrays.md")[0][1])
+            file.write(blocks(page, "Train with several processes")[0][1])
         train = f"{shlex.quote(sys.executable)} train.py 2>snapshot.log"
-        steps = session("docs/use/arrays.md", "Read and write", "Append rows", "Use other libraries", "Types and files")
+        headings = "Arrays", "Read and write", "Append rows", "Use other libraries", "Types and files"
+        steps = session(page, *headings)
         self.assertGreaterEqual(len(steps), 2)
         with dev_grid() as url:
             repeat_if_late(lambda: self.run_session([(train, "True\n")], url))
-            self.run_session([*steps, ("mcomp save --npy experiment - | cmp - embeddings.npy", "")], url)
+            self.run_session([*steps, printed(page, *headings), ("mcomp save --npy experiment - | cmp - weights.npy", "")], url)
 
     @needs_protobuf
     def test_transactions(self):
-        results = [("mcomp dict get mails count", "1\n"), ("mcomp add ana 0", "60\n"), ("mcomp add bo 0", "40\n")]
+        results = [printed("docs/use/transactions.md"), ("mcomp dict get mails count", "1\n"), ("mcomp add ana 0", "60\n"), ("mcomp add bo 0", "40\n")]
         self.check_on_dev_grid(session("docs/use/transactions.md") + results, 4)
 
     def test_guide_with_own_servers(self):
