@@ -2056,7 +2056,8 @@ type snapTakeSnapshotResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"` // name in the leader's snapshot directory
 	Header        *snapHeader            `protobuf:"bytes,2,opt,name=header,proto3" json:"header,omitempty"`
-	Leader        uint32                 `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"` // node that leads; with status ABORTED: ask that one
+	Leader        uint32                 `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`      // node that leads; with status ABORTED: ask that one
+	Directory     string                 `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"` // absolute path of that directory on the leader's machine; empty if unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2110,6 +2111,13 @@ func (x *snapTakeSnapshotResult) GetLeader() uint32 {
 		return x.Leader
 	}
 	return 0
+}
+
+func (x *snapTakeSnapshotResult) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
 }
 
 // A name for a snapshot, which keeps its file. Each user has labels of its own. Administrators share theirs, and can resolve and delete "USER:NAME".
@@ -3712,11 +3720,12 @@ const file_mcomp_snapshot_proto_rawDesc = "" +
 	"\bpaced_ns\x18\r \x01(\x04R\apacedNs\"\x1b\n" +
 	"\x03End\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\rR\x05round\"\x0e\n" +
-	"\fTakeSnapshot\"s\n" +
+	"\fTakeSnapshot\"\x91\x01\n" +
 	"\x12TakeSnapshotResult\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x121\n" +
 	"\x06header\x18\x02 \x01(\v2\x19.mcomp.snapshot.v1.HeaderR\x06header\x12\x16\n" +
-	"\x06leader\x18\x03 \x01(\rR\x06leader\"\x1b\n" +
+	"\x06leader\x18\x03 \x01(\rR\x06leader\x12\x1c\n" +
+	"\tdirectory\x18\x04 \x01(\tR\tdirectory\"\x1b\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"!\n" +
 	"\vLabelResult\x12\x12\n" +

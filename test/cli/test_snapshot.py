@@ -6,6 +6,7 @@ import json
 import os
 import pty
 import random
+import re
 import shutil
 import signal
 import socket
@@ -191,7 +192,9 @@ class OnAGrid(unittest.TestCase):
         text = self.ask(grid, "now")
         self.assertEqual(text.returncode, 0, text.stderr)
         name = text.stdout.split(":")[0]
-        self.assertRegex(text.stdout, r"^\S+\.mcsnap: .* in .*, writers paused for at most .* \(in the snapshot folder of node 0\)\n$")
+        shown = re.fullmatch(r"\S+\.mcsnap: .* in .*, writers paused for at most .* \(in (/.*) on 127\.0\.0\.1\)\n", text.stdout)
+        self.assertEqual(shown[1], os.path.realpath(directory(grid)))
+        self.assertEqual((taken["directory"], taken["host"]), (shown[1], "127.0.0.1"))
         done = run("snapshot", "diff", path, os.path.join(directory(grid), name), "--json", config=grid.config)
         self.assertEqual(done.returncode, 3)
         lines = [json.loads(line) for line in done.stdout.splitlines()]
@@ -600,6 +603,7 @@ class LeadershipMoves(unittest.TestCase):
             self.assertEqual(done.returncode, 0, done.stderr)
             report = json.loads(done.stdout)
             self.assertEqual((report["file"], report["leader"], report["file_bytes"], report["header"]["round"]), ("x.mcsnap", 1, 4711, 0x101))
+            self.assertIsNone(report["directory"])  # this leader does not report it
             self.assertEqual([asked for asked in actors.asked if asked[1] == "take_snapshot"], [(0, "take_snapshot"), (1, "take_snapshot")])
 
     def test_two_nodes_that_name_each_other_do_not_keep_us_for_ever(self):

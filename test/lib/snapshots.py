@@ -65,7 +65,7 @@ SCHEMA = {
                    10: ("unchanged_windows", "uint"), 13: ("paced_ns", "uint")},
     "End": {1: ("round", "uint")},
     "TakeSnapshot": {},
-    "TakeSnapshotResult": {1: ("file", "string"), 2: ("header", "Header"), 3: ("leader", "uint")},
+    "TakeSnapshotResult": {1: ("file", "string"), 2: ("header", "Header"), 3: ("leader", "uint"), 4: ("directory", "string")},
     "RoundQuery": {1: ("newest", "bool")},
     "RoundStatus": {40: ("last_error_reason", "uint"),
                     1: ("node", "uint"), 2: ("leader", "uint"), 3: ("phase", "uint"), 4: ("round", "uint"), 5: ("elapsed_ns", "uint"),

@@ -13,6 +13,7 @@
 #include "cli/output/output.h"
 #include "cli/output/progress.h"
 #include "cli/snapshot/snapshot.h"
+#include "config/addresses.h"
 #include "snapclient/listing.h"
 #include "snapclient/take.h"
 #include "storage/snapshot/labels.h"
@@ -110,14 +111,24 @@ static enum mcomp_status wait_for_snapshot(struct taking *taking, struct err *er
 
 /* ---- the result ---- */
 
+/** Returns the host of the snapshot process that wrote the file. */
+static const char *get_leader_host(const struct take *take)
+{
+    const struct config_node *node = config_addresses(take->config, take->order.node);
+    return take->order.second ? node->second_snapshot_address.host : node->snapshot_address.host;
+}
+
 static enum cli_exit print_result(struct taking *taking, const Mcomp__Snapshot__V1__TakeSnapshotResult *result)
 {
     const struct cli *cli = taking->cli;
     const Mcomp__Snapshot__V1__Header *header = result->header;
+    const char *host = get_leader_host(&taking->take);
     uint64_t bytes = listing_file_bytes(&taking->take.order, result->file, taking->take.timeout_ns);
     if (cli->json) {
         json_t *document = json_pack("{s:o, s:o, s:i, s:o}", "file", output_json_text(result->file), "file_bytes", output_json_number(bytes), "leader",
                                      (int)result->leader, "header", header ? snapshot_header_json(header) : json_null());
+        json_object_set_new(document, "host", output_json_text(host));
+        json_object_set_new(document, "directory", result->directory[0] ? output_json_text(result->directory) : json_null());
         if (taking->take.label)
             json_object_set_new(document, "label", output_json_text(taking->take.label));
         return cli_json_done(cli, output_json(document));
@@ -129,7 +140,7 @@ static enum cli_exit print_result(struct taking *taking, const Mcomp__Snapshot__
     if (header)
         printf(" in %s, writers paused for at most %s", units_format_duration(header->duration_ns, duration),
                units_format_duration(header->longest_pause_ns, pause));
-    printf(" (in the snapshot folder of node %" PRIu32 ")\n", result->leader);
+    printf(" (in %s on %s)\n", result->directory[0] ? OUTPUT_ESCAPED(result->directory) : "the snapshot directory", OUTPUT_ESCAPED(host));
     return CLI_DONE;
 }
 
@@ -238,10 +249,10 @@ const struct command command_snapshot_now = {
     .without_grid = true,
     .summary = "take a snapshot and wait until it is on disk",
     .description = "Ask the leading snapshot process for a snapshot of the current state, and wait\n"
-                   "until the file is on disk. Prints its name, size and duration, and how long\n"
-                   "writers were paused; shows progress on a terminal. --timeout limits how long the\n"
-                   "process may be silent, not how long the snapshot takes. If this command is\n"
-                   "interrupted, the snapshot continues.\n"
+                   "until the file is on disk. Prints its name, size and duration, how long writers\n"
+                   "were paused, and the directory and machine that have the file. Shows progress on\n"
+                   "a terminal. --timeout limits how long the process may be silent, not how long\n"
+                   "the snapshot takes. If this command is interrupted, the snapshot continues.\n"
                    "Exits 4 if no leading snapshot process can be reached.",
     .examples = "  mcomp snapshot now\n"
                 "  mcomp snapshot now --label best\n"

@@ -2,6 +2,7 @@
 #include "snapd/round/director.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "base/units.h"
 #include "config/keepers.h"
 #include "core/snapshot/leader.h"
@@ -115,6 +117,11 @@ static void post(void *arg)
 static void answer_taken(struct task *task, struct runner *runner)
 {
     Mcomp__Snapshot__V1__TakeSnapshotResult taken = MCOMP__SNAPSHOT__V1__TAKE_SNAPSHOT_RESULT__INIT;
+    char directory[PATH_MAX];
+    if (realpath(runner->snapd->config->snapshot.directory, directory)) {
+        text_make_utf8(directory, strlen(directory));
+        taken.directory = directory;
+    }
     taken.file = runner->file;
     taken.header = &runner->header;
     taken.leader = runner->snapd->node;

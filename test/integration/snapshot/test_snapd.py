@@ -125,7 +125,7 @@ class Rounds(unittest.TestCase):
         with Grid(nodes=2, segment_size=K, snapd=True) as grid:
             answer = take(grid, 1)
             self.assertEqual(answer["status"], "ABORTED")
-            self.assertEqual(answer["take_snapshot"], {"file": "", "leader": 0})
+            self.assertEqual(answer["take_snapshot"], {"file": "", "leader": 0, "directory": ""})
             self.assertIn("node 0 leads", answer["message"])
             self.assertEqual(status(grid, 1)["leader"], 0)
 
