@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # What the pages say and show is so.
-foreach(example hello transfer lock share_array job_queue leader sessions)
+foreach(example across hello transfer lock share_array job_queue leader sessions)
   add_executable(docs_${example} ${CMAKE_SOURCE_DIR}/docs/examples/${example}.c)
   target_link_libraries(docs_${example} PRIVATE mcomp_shared mcomp_flags)
 endforeach()

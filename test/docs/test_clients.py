@@ -20,7 +20,7 @@ from lib.waiting import PATIENCE_S
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 with open(os.path.join(TOP, "docs", "reference", "writing-a-client.md"), encoding="utf-8") as _file:
     PAGE = _file.read()
-PORTS = (7100, 7101, 7102)  # of mcomp.cfg, which the page speaks of
+PORTS = (7100, 7101, 7102)  # of the guide's grid, which the page uses
 K = 1 << 20  # the size of the test grid's nodes
 NAMED = ("frames", "split", "config", "exchanges", "transactions", "snapshot")
 

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The programs that docs/start/guide.md and docs/use/locks.md show or name work."""
 import os
+import pathlib
 import subprocess
 import unittest
 
@@ -9,6 +10,7 @@ from lib import case
 from lib.grid import Grid
 from lib.waiting import PATIENCE_S
 
+DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
 HELLO = os.path.join(os.environ.get("MCOMP_BUILD", "build/release"), "test", "docs", "docs_hello")
 TRANSFER = os.path.join(os.path.dirname(HELLO), "docs_transfer")
 LOCK = os.path.join(os.path.dirname(HELLO), "docs_lock")
@@ -24,6 +26,10 @@ class Hello(unittest.TestCase):
                 done = self.hello(grid.config)
                 self.assertEqual((done.returncode, done.stdout, done.stderr), (0, f"hello, visitor {visitor}\n", ""))
             self.assertEqual(grid.mcomp("read", "page", 5).stdout, b"hello")
+
+    def test_the_guide_shows_its_program_in_full(self):
+        source = (DOCS / "examples/across.c").read_text(encoding="utf-8").split("\n", 1)[1]
+        self.assertIn(f"```c\n{source}```", (DOCS / "start/guide.md").read_text(encoding="utf-8"))
 
     def test_it_transfers(self):
         with Grid(nodes=2, segment_size="8MiB") as grid:

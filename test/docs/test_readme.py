@@ -26,6 +26,7 @@ from lib.waiting import PATIENCE, PATIENCE_S
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.join(HERE, "..", "..")
+ACROSS = os.path.abspath(os.path.join(os.environ.get("MCOMP_BUILD", "build/release"), "test", "docs", "docs_across"))
 SETUP = ("scripts/install-deps", "build/release/bin/mcomp dev", "export PATH=", "python3 -m venv", "pip install")  # the test has its own setup
 # Lines that vary between runs: the log of a reset, the shell's job messages, reports with a speed, a time or a snapshot's name,
 # and the warning that journal marks were late.
@@ -94,14 +95,14 @@ class Readme(unittest.TestCase):
         self.name = f"test-readme-{random_digits()}"
 
     def write_config(self):
-        """Copies the repository's mcomp.cfg, with a unique grid name and free ports."""
-        with open(os.path.join(TOP, "mcomp.cfg"), encoding="utf-8") as file:
-            text = file.read().replace('"demo"', f'"{self.name}"')
+        """Saves the guide's tour.cfg, with a unique grid name and free ports."""
+        with open(os.path.join(TOP, "docs/start/guide.md"), encoding="utf-8") as file:
+            text = re.search(r"^```text\n(.*?)^```$", file.read(), re.S | re.M)[1].replace('"demo"', f'"{self.name}"')
         for number in (7100, 7101, 7102, 7200, 7201, 7202):
             port = Port()
             self.addCleanup(port.close)
             text = text.replace(f":{number}\"", f":{port.number}\"")
-        with open(self.path("mcomp.cfg"), "w", encoding="utf-8") as file:
+        with open(self.path("tour.cfg"), "w", encoding="utf-8") as file:
             file.write(text)
 
     def path(self, name):
@@ -198,8 +199,20 @@ class Readme(unittest.TestCase):
 
     def test_guide_with_own_servers(self):
         self.write_config()
-        steps = session("docs/start/guide.md", "Run the servers yourself", "Snapshots")
-        self.assertGreaterEqual(len(steps), 8)
+        steps = [("rm -f ops.log", "")]
+        headings = "Run the servers yourself", "From C", "The operation log", "Crash a server", "Snapshots"
+        for command, shown in session("docs/start/guide.md", *headings):
+            if command.startswith("cc "):  # the build has compiled it, with the library's options
+                steps.append((f"ln -sf {shlex.quote(ACROSS)} across", ""))
+            elif command.endswith(" ops.log"):  # lines arrive late and in any order, and their time and client vary
+                wait = f"SECONDS=0; until (($({command} | wc -l) > 1 || SECONDS > {PATIENCE_S:.0f})); do sleep 0.1; done"
+                steps.append((f"{wait}; {command} | cut -d' ' -f3- | sort", re.sub(r"(?m)^\S+ \S+ ", "", shown)))
+            elif command == "mcomp snapshot now":
+                place = re.search(r"\(in .*\)", shown)[0].replace("/home/ana/mcomp", os.path.realpath(self.folder))
+                steps += [(command, ""), ("grep -o '(in .*)' snapshot.log", place + "\n")]
+            else:
+                steps.append((command, shown))
+        self.assertGreaterEqual(len(steps), 20)
         repeat_if_stalled(self, 0.5, lambda _: self.run_session(steps))  # one command has --timeout 500ms
 
     def on_terminal(self, script, environment):
