@@ -23,7 +23,7 @@ from torch.nn import functional
 from ._base.handle import refuse_pickle
 from ._torch import checkpoint
 from ._torch.lookup import Lookup, Prefetch, read_rows
-from ._torch.rows import RowsModule
+from ._torch.module import RowsModule
 from ._torch.stepping import step_manually, with_tables
 
 if TYPE_CHECKING:
@@ -182,7 +182,8 @@ class _TableModule(torch.nn.Module):  # type: ignore[misc]
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         if not self.external_rows:
-            refuse_pickle(self._explain_missing_rows("a pickled or copied model"), protocol)
+            remedy = "keep a copy of its state_dict() instead, or " if self.checkpoint_rows else ""
+            refuse_pickle(self._explain_missing_rows("a pickled or copied model", remedy), protocol)
         return super().__reduce_ex__(protocol)
 
 

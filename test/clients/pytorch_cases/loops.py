@@ -266,6 +266,43 @@ def rate_set_by_hand(kit):
     return loop(kit, model, optimizer=optimizer, then=lambda: optimizer.param_groups[0].update(lr=next(rates)))
 
 
+def second_optimizer(kit):
+    """The rate of the second one is lower. A third, for a new module and with yet another rate, loads its state."""
+    model = loop(kit)
+    second = kit.wrap(torch.optim.SGD(model.parameters(), LR / 5))
+    loop(kit, model, optimizer=second)
+    model.first = kit.module()
+    third = kit.wrap(torch.optim.SGD(model.parameters(), LR / 2))
+    third.load_state_dict(second.state_dict())
+    return loop(kit, model, optimizer=third)
+
+
+def unfrozen_later(kit):
+    """Lists the parameters of each module without recursion, like Lightning's BaseFinetuning."""
+    model = Model(kit)
+    own = [one for module in model.first.modules() for one in module.parameters(recurse=False)]
+    own[0].requires_grad = False
+    optimizer = kit.optimizer(model.head)
+    loop(kit, model, optimizer=optimizer)
+    own[0].requires_grad = True
+    optimizer.add_param_group({"params": own})
+    return loop(kit, model, optimizer=optimizer, then=torch.optim.lr_scheduler.ExponentialLR(optimizer, 0.5).step)
+
+
+def clamped(kit):
+    model = Model(kit)
+    return loop(kit, model, then=lambda: [one.data.clamp_(-0.3, 0.3) for one in model.parameters()])
+
+
+def with_replaced_parameters(kit):
+    model = Model(kit)
+
+    def run(*batch):
+        return torch.func.functional_call(model, {name: 2 * one for name, one in model.named_parameters()}, batch)
+
+    return loop(kit, model, run=run)
+
+
 def maximizing(kit):
     model = Model(kit)
     return loop(kit, model, optimizer=kit.optimizer(model, maximize=True), run=lambda *batch: -model(*batch))
@@ -473,3 +510,17 @@ def in_parallel(kit, second=None, accumulates=False, **options):
 
     data = batches(seed=torch.distributed.get_rank())
     return loop(kit, model, run=run, data=data, each=1 + accumulates, **options)
+
+
+class SometimesDense(Model):
+    def forward(self, rows, target, uses_table):
+        return super().forward(rows, target) if uses_table else self.compute_loss(torch.ones(32, WIDTH), target)
+
+
+def in_parallel_without_a_table(kit):
+    """In some passes, including the first, one process or both use no table."""
+    model, rank = SometimesDense(kit), torch.distributed.get_rank()
+    parallel = nn.parallel.DistributedDataParallel(model, find_unused_parameters=True)
+    uses = ((0, 1, 1, 0, 1, 0), (1, 1, 0, 0, 1, 1))[rank]
+    data = [(*batch, flag) for batch, flag in zip(batches(seed=rank), uses)]
+    return loop(kit, model, run=parallel, data=data, clip=clip_norm)

@@ -86,7 +86,7 @@ class Modules(GridCase):
 
     def test_optimizers_that_are_refused(self):
         module, with_tables = Embedding(self.create_table()), mcomp.torch.with_tables
-        self.assertRaisesRegex(ValueError, "no parameter", create_optimizer, torch.nn.Linear(1, 1))
+        self.assertRaisesRegex(ValueError, "has no optimizer", create_optimizer, Embedding(self.create_table(4, None)))
         self.assertRaisesRegex(TypeError, "LBFGS", with_tables, torch.optim.LBFGS(module.parameters()))
         scheduler = torch.optim.lr_scheduler.StepLR(torch.optim.SGD(module.parameters()), 1)
         self.assertRaisesRegex(ValueError, "before you create a scheduler", with_tables, scheduler.optimizer)
@@ -207,6 +207,16 @@ class Checkpoints(GridCase):
         other = Embedding(self.create_table(optimizer=mcomp.Adam(0.1), ids=str), checkpoint_rows=True)
         self.assertRaisesRegex(RuntimeError, "do not fit", other.load_state_dict, state)
 
+    def test_adam_resumes_in_a_table_with_another_name(self):
+        tables = [self.create_table(optimizer=mcomp.Adam(0.1), seed=1) for _ in range(2)]
+        first, second = ((one := Embedding(table, checkpoint_rows=True), create_optimizer(one)) for table in tables)
+        train(*first)
+        for source, target in zip(first, second):
+            target.load_state_dict(through_a_file(source.state_dict()))
+        train(*first)
+        train(*second)
+        assert_array_equal(tables[1][IDS], tables[0][IDS])
+
     def test_external_rows_must_not_be_newer(self):
         table = self.create_table()
         module = Embedding(table, external_rows=True)
@@ -247,9 +257,11 @@ class Checkpoints(GridCase):
 class Manual(GridCase):
     @case.only_in_full_runs
     def test_the_examples_learn(self):
-        """Each block of Python on the page is a whole program, which prints its loss at the end."""
-        programs = re.findall(r"```python\n(.*?)```", (TOP / "docs" / "use" / "pytorch.md").read_text(), re.DOTALL)
-        self.assertEqual(len(programs), 3)
+        """Each block of Python on the page is a whole program. The page shows the output of the first, and the others
+        print their loss at the end."""
+        page = (TOP / "docs" / "use" / "pytorch.md").read_text()
+        programs = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+        self.assertEqual(len(programs), 4)
         for program in programs:
             with open(path := self.real.path("example.py"), "w", encoding="utf-8") as file:
                 file.write(program)
@@ -257,6 +269,9 @@ class Manual(GridCase):
             with contextlib.closing(Port()) as port:
                 launcher.append(f"--master-port={port.number}")
             output = self.run_python(*(launcher if "distributed" in program else ()), path, cwd=os.path.dirname(path))
-            self.assertLess(float(re.findall(r"loss (\d\.\d+)", output)[-1]), 0.2, output)
-            for name in re.findall(r'grid\.table\("(\w+)"', program):
+            if program is programs[0]:
+                self.assertIn(f"```text\n{output}```", page)
+            else:
+                self.assertLess(float(re.findall(r"loss (\d\.\d+)", output)[-1]), 0.2, output)
+            for name in re.findall(r'\.table\("(\w+)"', program):
                 self.grid.table(name).drop()

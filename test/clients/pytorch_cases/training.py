@@ -84,6 +84,10 @@ WAYS = {
         step=SCHEDULED,
     ),
     "a rate that is set by hand": Way(loops.rate_set_by_hand, step=SCHEDULED),
+    "a second optimizer with another rate": Way(loops.second_optimizer, step=UNTESTED, optimizer="SGD"),
+    "unfrozen and added to the optimizer later": Way(loops.unfrozen_later, step=UNTESTED, optimizer="SGD"),
+    "clamped weights": Way(loops.clamped, "was changed", UNTESTED),
+    "replaced parameters": Way(loops.with_replaced_parameters, "was replaced", "was replaced"),
     "maximize": Way(loops.maximizing, step=UNTESTED),
     "zero_grad after forward, and a kept graph": Way(loops.kept_graph),
     "frozen for two steps": Way(loops.frozen_for_two_steps),
@@ -123,6 +127,7 @@ PARALLEL_WAYS = {
     "SGD with clipping": Way(partial(loops.in_parallel, clip=clip_norm), optimizer="SGD"),
     "Adagrad": Way(loops.in_parallel, step=ONE_STEP),
     "GradScaler, clipping": Way(lambda kit: loops.in_parallel(kit, clip=clip_norm, scaler=new_scaler()), step=ONE_STEP),
+    "passes without a table": Way(loops.in_parallel_without_a_table, step=UNTESTED),
     "no_sync, two modules": Way(
         partial(loops.in_parallel, second="other", accumulates=True, clip=clip_norm), step=UNTESTED
     ),

@@ -16,7 +16,7 @@ from .._tables.ids import Array, Ids
 from .._tables.together import run_together
 from .backward import Track, record_parallel
 from .history import Changes, get_history
-from .rows import RowsModule
+from .module import RowsModule
 
 
 def _contains(ordered: Array, ids: Array) -> Array:
@@ -81,9 +81,10 @@ class Lookup:
         """Returns the distinct rows, as part of the graph if they are trained."""
         module, values = self.module, torch.from_numpy(self.values).to(self.device)
         record_parallel(module)
+        module.rows.check_values()
         if not (torch.is_grad_enabled() and module.weight.requires_grad and self.table.optimizer):
             return values
-        module.rows.begin_lookup(is_training)
+        module.rows.begin_lookup(module.weight, is_training)
         get_history(self.table).upcoming = self.ids
         return Track.apply(module.anchor, module, self.ids, values, padding)
 

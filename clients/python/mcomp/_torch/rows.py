@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import enum
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 NEW_FORM = "mcomp.torch.with_tables(optimizer)"
 MISSES_MAX = 3  # iterations without a step, after which a table counts as forgotten
+CHECKED_ROWS = 64  # the least number of rows that are checked for changes, if the batch has that many
 
 
 class Batch(NamedTuple):
@@ -86,10 +87,13 @@ class Rows:
         self.settled: Any = None  # the Update that waits for Embedding.step()
         self.hidden: Tensor | None = None  # the gradient, while the optimizer steps the other parameters
         self.first_rate: float | None = None  # the optimizer's learning rate in its first step
+        # The learning rate at which the table has its own, by the class of PyTorch's optimizer and the table's optimizer
+        self.base_rates: dict[Any, float] = {}
         self.has_lookup = self.has_had_gradient = False  # the first counts since the optimizer's last step
         self.is_passed_over = False  # an optimizer without `weight` has stepped since the last backward()
         self.misses = 0
         self._is_accumulating = False
+        self._sample: Tensor | None = None  # a copy of some of the parameter's rows
         self._guarded_id = 0  # of the parameter that has the hook, since to() may replace it
 
     def __reduce__(self) -> Any:
@@ -104,8 +108,26 @@ class Rows:
                 "requires_grad_(False) on its module"
             )
 
-    def begin_lookup(self, is_training: bool) -> None:
-        """Call this before each lookup that needs a gradient."""
+    def _copy_sample(self) -> Tensor:
+        return self.weight.data[:: max(1, len(self.weight) // CHECKED_ROWS)].to("cpu", copy=True)
+
+    def check_values(self) -> None:
+        """Raises RuntimeError if the program has changed the parameter's values, which the table would ignore."""
+        sample, self._sample = self._sample, None
+        if self.is_automatic and sample is not None and not torch.equal(sample, self._copy_sample()):
+            raise RuntimeError(
+                f"the parameter of the table {self.table.name!r} was changed, but it holds only a copy of the last "
+                "batch's rows: leave it out when you clamp, perturb or average weights, and assign to table[ids] instead"
+            )
+        self._sample = sample
+
+    def begin_lookup(self, weight: Tensor, is_training: bool) -> None:
+        """Call this before each lookup that needs a gradient, with the module's current parameter."""
+        if weight is not self.weight:
+            raise RuntimeError(
+                f"the parameter of the table {self.table.name!r} was replaced, as FSDP and torch.func do, so it would "
+                "get no gradient: keep the module's own parameter, and use DistributedDataParallel for several processes"
+            )
         if self._guarded_id != id(self.weight):
             self._guarded_id = id(self.weight)
             self.weight.register_hook(_WeakHook(self._check_origin))
@@ -139,7 +161,7 @@ class Rows:
         # Graphs that use the parameter keep its old shape. Only a change of type detaches it from them.
         self.weight.data = values.new_empty(0, dtype=torch.float64)
         self.weight.data = values
-        self.weight.grad = gradient
+        self.weight.grad, self._sample = gradient, self._copy_sample()
 
     def accumulate(self, batches: list[Batch]) -> None:
         """Adds the gradients of one backward()."""
@@ -181,73 +203,3 @@ class _WeakHook:
     def __call__(self, *arguments: Any) -> Any:
         method = self._method()
         return method(*arguments) if method else None
-
-
-class RowsModule(torch.nn.Module):  # type: ignore[misc]
-    """Makes the rows of one table a parameter of the model."""
-
-    def __init__(self, table: Table, device: Any = None) -> None:
-        super().__init__()
-        empty = torch.zeros(0, table.width, dtype=torch.float32, device=device)
-        self.weight = torch.nn.Parameter(empty, requires_grad=bool(table.optimizer))
-        self.rows = Rows(table, self.weight)
-        # The input of all lookups in the graph. Its gradient is zero.
-        self.anchor = empty.new_zeros(1).requires_grad_()
-        self.parallel: Callable[[], Any] = lambda: None  # a weak reference to the last lookup's DistributedDataParallel
-        all_modules.add(self)
-
-    def __getstate__(self) -> dict[str, Any]:
-        return {name: value for name, value in super().__getstate__().items() if name != "parallel"}
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        super().__setstate__(state)
-        self.parallel = lambda: None
-        self.weight.data = self.weight.data[:0].clone()  # a copy has no gradient, and so no rows
-        all_modules.add(self)
-
-    def tie(self, other: RowsModule) -> None:
-        """Shares the parameter of another module of the same table."""
-        self.weight, self.rows = other.weight, other.rows
-
-    def named_parameters(
-        self, prefix: str = "", recurse: bool = True, remove_duplicate: bool = True
-    ) -> Iterator[tuple[str, Tensor]]:
-        """DistributedDataParallel asks each module without recursion, and needs fixed shapes. It gets the anchor."""
-        for name, weight in super().named_parameters(prefix, recurse, remove_duplicate):
-            yield name, weight if recurse or not weight.requires_grad else self.anchor
-
-    def _apply(self, fn: Callable[[Tensor], Tensor], recurse: bool = True) -> Any:
-        """Follows to() to another device. The type stays float32."""
-        device = fn(self.weight.data[:0]).device
-        if device != self.weight.device:
-            super()._apply(lambda tensor: tensor.to(device), recurse)
-            self.rows.weight = self.weight
-        if device != self.anchor.device:
-            self.anchor = self.weight.data.new_zeros(1).requires_grad_()
-        return self
-
-    def _save_to_state_dict(self, *_: Any) -> None:
-        """The parameter holds no lasting state."""
-
-    def _load_from_state_dict(self, *_: Any) -> None:
-        """The parameter holds no lasting state."""
-
-    def extra_repr(self) -> str:
-        return f"{self.rows.table.name!r}, {self.rows.table.width}"
-
-
-class _ModuleSet:
-    """A weak set that any thread may change and list."""
-
-    def __init__(self) -> None:
-        self._references: set[weakref.ref[RowsModule]] = set()
-
-    def add(self, module: RowsModule) -> None:
-        """Adds the module until it is collected."""
-        self._references.add(weakref.ref(module, self._references.discard))
-
-    def __iter__(self) -> Iterator[RowsModule]:
-        return (module for reference in self._references.copy() if (module := reference()) is not None)
-
-
-all_modules = _ModuleSet()

@@ -8,7 +8,7 @@ import itertools
 import weakref
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import torch
 import torch.distributed as dist
@@ -19,13 +19,23 @@ from .._tables.description import SGD, Adam, check_number
 from .._tables.reading import convert_floats
 from .._tables.together import run_together
 from .history import record_step
-from .rows import NEW_FORM, Batch, Phase, Rows, RowsModule, all_modules, merge
+from .module import RowsModule, all_modules
+from .rows import NEW_FORM, Batch, Phase, Rows, merge
 
 OptimizerT = TypeVar("OptimizerT", bound=Optimizer)
-# A key in Optimizer.defaults, which copies, wrappers and load_state_dict() preserve. It marks the optimizers of
-# with_tables(), and has the learning rate with which each parameter group began.
-BASE_RATES = "table_base_lrs"
-STEP_COUNTS = "table_steps"  # a key in parameter groups, and so in checkpoints: Adam's step numbers by table name
+# This key marks the optimizers of with_tables(). It is in Optimizer.defaults, which copies and wrappers preserve.
+MARKER = "with_tables"
+# These keys are in parameter groups, and so in checkpoints. Each has a dictionary by Member.key.
+BASE_RATES = "table_base_lrs"  # the group's learning rate at which the table has its own
+STEP_COUNTS = "table_steps"  # Adam's step numbers
+
+
+class Member(NamedTuple):
+    """A table's parameter in an optimizer."""
+
+    module: RowsModule
+    group: dict[str, Any]
+    key: str  # the table's position among those of the group. Unlike its name, this is the same in a resumed job
 
 
 @dataclass
@@ -40,11 +50,14 @@ class Update:
     is_scheduled: bool = False  # the optimizer's learning rate has changed
 
 
-def _find_modules(optimizer: Optimizer) -> list[tuple[int, RowsModule]]:
-    """Returns a module for each table's parameter in the optimizer, with the number of its group."""
-    known = {id(module.weight): module for module in all_modules}
-    groups = enumerate(optimizer.param_groups if known else ())
-    return [(number, known.pop(id(one))) for number, group in groups for one in group["params"] if id(one) in known]
+def _find_members(optimizer: Optimizer) -> list[Member]:
+    """Returns the parameters of tables that the optimizer has."""
+    known, members = {id(module.weight): module for module in all_modules}, []
+    for group in optimizer.param_groups if known else ():
+        keys: dict[str, str] = {}
+        for module in [known.pop(id(one)) for one in group["params"] if id(one) in known]:
+            members.append(Member(module, group, keys.setdefault(module.rows.table.name, str(len(keys)))))
+    return members
 
 
 def with_tables(optimizer: OptimizerT) -> OptimizerT:
@@ -53,23 +66,27 @@ def with_tables(optimizer: OptimizerT) -> OptimizerT:
         optimizer = mcomp.torch.with_tables(torch.optim.Adam(model.parameters()))
 
     Each table uses its own optimizer and learning rate. When a scheduler changes the rate of a parameter group, the rates
-    of its tables change by the same factor. Modules of one table in one group then share a parameter, like tied weights.
+    of its tables change by the same factor. So they do if a later optimizer of the same class has another rate. Modules
+    of one table in one group then share a parameter, like tied weights.
     """
-    if BASE_RATES in optimizer.defaults:
+    if MARKER in optimizer.defaults:
         return optimizer
-    found = [(number, module) for number, module in _find_modules(optimizer) if module.rows.table.optimizer]
-    if not found:
-        raise ValueError("the optimizer has no parameter of a table with an optimizer: give it model.parameters()")
+    members = _find_members(optimizer)
+    trained = [member for member in members if member.module.rows.table.optimizer]
+    if members and not trained:
+        name = members[0].module.rows.table.name
+        raise ValueError(f"the table {name!r} has no optimizer: create it with one, such as optimizer=mcomp.Adagrad()")
     if isinstance(optimizer, torch.optim.LBFGS):
         raise TypeError("LBFGS evaluates the model several times in a step, so it cannot train tables")
     if any("initial_lr" in group for group in optimizer.param_groups):
         raise ValueError("call with_tables() before you create a scheduler or load the optimizer's state")
-    optimizer.defaults[BASE_RATES] = [_get_rate(group) for group in optimizer.param_groups]
+    optimizer.defaults[MARKER] = True
     firsts: dict[Any, RowsModule] = {}
-    for number, module in found:
+    for member in trained:
+        module, table = member.module, member.module.rows.table
         if module.weight.requires_grad:
-            table = module.rows.table
-            module.tie(firsts.setdefault((number, table._parts.activity, table.optimizer), module))
+            module.tie(firsts.setdefault((id(member.group), table._parts.activity, table.optimizer), module))
+        _get_base_rate(optimizer, member)
         module.rows.optimizer, module.rows.is_automatic = weakref.ref(optimizer), True
     return optimizer
 
@@ -80,11 +97,20 @@ def _get_rate(group: dict[str, Any], key: str = "lr") -> float:
     return 1.0 if rate is None else float(rate)
 
 
-def _follow_schedule(optimizer: Optimizer, number: int, update: Update) -> None:
-    """Sets the learning rate and the step number of an update for the parameter group with this number."""
-    group, bases, table = optimizer.param_groups[number], optimizer.defaults[BASE_RATES], update.rows.table
-    bases += [_get_rate(added, "initial_lr") for added in optimizer.param_groups[len(bases) :]]
-    rate, base = _get_rate(group), bases[number]
+def _get_base_rate(optimizer: Optimizer, member: Member) -> float:
+    """Returns the group's learning rate at which the table has its own, and records it if this is the first call. It is
+    the initial rate of the module's first optimizer of this class, since the rates of other classes are not comparable."""
+    rows, group = member.module.rows, member.group
+    kind, bases = (type(optimizer), rows.table.optimizer), group.get(BASE_RATES, {})
+    if member.key not in bases:
+        group[BASE_RATES] = {**bases, member.key: rows.base_rates.get(kind) or _get_rate(group, "initial_lr")}
+    base = rows.base_rates[kind] = float(group[BASE_RATES][member.key])
+    return base
+
+
+def _follow_schedule(optimizer: Optimizer, member: Member, update: Update) -> None:
+    """Sets the learning rate and the step number of an update."""
+    table, rate, base = update.rows.table, _get_rate(member.group), _get_base_rate(optimizer, member)
     if rate and not base:
         raise RuntimeError(
             f"the rate of the table {table.name!r} cannot follow an optimizer that began with lr=0: create the "
@@ -93,17 +119,19 @@ def _follow_schedule(optimizer: Optimizer, number: int, update: Update) -> None:
     assert table.optimizer is not None
     update.lr = table.optimizer.lr * (rate / base if base else 1.0)
     if isinstance(table.optimizer, Adam):
-        update.number = group.get(STEP_COUNTS, {}).get(table.name, 0) + 1
+        update.number = member.group.get(STEP_COUNTS, {}).get(member.key, 0) + 1
 
 
-def _take_update(optimizer: Optimizer, number: int, rows: Rows) -> Update | None:
+def _take_update(optimizer: Optimizer, member: Member) -> Update | None:
     """Removes the gradient from the parameter, so that the optimizer skips that."""
-    batch, group = rows.get_batch(), optimizer.param_groups[number]
+    rows, group = member.module.rows, member.group
+    rows.check_values()
+    batch = rows.get_batch()
     if rows.optimizer() is not optimizer or rows.first_rate is None:
         rows.first_rate = _get_rate(group, "initial_lr")
     if batch is None and rows.hidden is not None:  # this is an inner optimizer of the one that took the gradient
         return None
-    rows.optimizer, rows.is_automatic = weakref.ref(optimizer), BASE_RATES in optimizer.defaults
+    rows.optimizer, rows.is_automatic = weakref.ref(optimizer), MARKER in optimizer.defaults
     rows.hidden, rows.weight.grad = rows.weight.grad if rows.is_automatic else None, None
     phase, had_lookup, rows.phase, rows.has_lookup = rows.phase, rows.has_lookup, Phase.TAKEN, False
     if phase is Phase.SKIPPED:
@@ -120,7 +148,7 @@ def _take_update(optimizer: Optimizer, number: int, rows: Rows) -> Update | None
         batch = batch._replace(gradient=batch.gradient / float(scale))
     update = Update(rows, batch, rows.group, is_scheduled=_get_rate(group) != rows.first_rate)
     if rows.is_automatic:
-        _follow_schedule(optimizer, number, update)
+        _follow_schedule(optimizer, member, update)
         if group.get("maximize"):
             update.batch = batch._replace(gradient=-batch.gradient)
     return update
@@ -178,27 +206,27 @@ def _count_failures(group: Any, device: torch.device, has_failed: bool) -> int:
 
 
 @torch.compiler.disable  # type: ignore[untyped-decorator]
-def _take_gradients(optimizer: Optimizer, found: list[tuple[int, RowsModule]]) -> None:
+def _take_gradients(optimizer: Optimizer) -> None:
     """Steps the tables, or without with_tables() saves their gradients for Embedding.step(). After an error, the
     gradients are gone, so that none is applied twice."""
+    members = _find_members(optimizer)
     try:
-        _use_gradients(optimizer, found)
+        _use_gradients(optimizer, members)
     except BaseException:
-        for _, module in found:
+        for module, _, _ in members:
             module.rows.hidden = module.weight.grad = None
         raise
 
 
-def _use_gradients(optimizer: Optimizer, found: list[tuple[int, RowsModule]]) -> None:
-    taken = [(number, update) for number, module in found if (update := _take_update(optimizer, number, module.rows))]
+def _use_gradients(optimizer: Optimizer, members: list[Member]) -> None:
+    taken = [(member, update) for member in members if (update := _take_update(optimizer, member))]
     updates = [update for _, update in taken]
     distinct = _combine(updates)
-    if BASE_RATES in optimizer.defaults:
+    if MARKER in optimizer.defaults:
         _apply(distinct)
-        for number, update in taken:
+        for (_, group, key), update in taken:
             if update.number:
-                group = optimizer.param_groups[number]
-                group[STEP_COUNTS] = {**group.get(STEP_COUNTS, {}), update.rows.table.name: update.number}
+                group[STEP_COUNTS] = {**group.get(STEP_COUNTS, {}), key: update.number}
         return
     for (_, own), update in zip(taken, updates):
         earlier, own.rows.settled = own.rows.settled, update
@@ -259,7 +287,7 @@ def _call_once(closure: Callable[[], Any], then: Callable[[], None]) -> Callable
 @torch.compiler.disable  # type: ignore[untyped-decorator]
 def _before_step(optimizer: Optimizer, arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
     """Takes the gradients now, or after the closure that computes them. The first argument is the optimizer."""
-    take = functools.partial(_take_gradients, optimizer, _find_modules(optimizer))
+    take = functools.partial(_take_gradients, optimizer)
     if callable(named.get("closure")):
         return arguments, {**named, "closure": _call_once(named["closure"], take)}
     if len(arguments) > 1 and callable(arguments[1]):
@@ -278,7 +306,7 @@ def _list_rows(modules: Iterable[RowsModule]) -> set[Rows]:
 @torch.compiler.disable  # type: ignore[untyped-decorator]
 def _before_any_step(optimizer: Optimizer, *_: Any) -> None:
     """Makes _before_step() the optimizer's last hook, since the others may change gradients."""
-    own = _list_rows(module for _, module in _find_modules(optimizer))
+    own = _list_rows(member.module for member in _find_members(optimizer))
     for rows in _list_rows(all_modules) - own:
         rows.is_passed_over = True
     if own:
