@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/name.h"
+#include "cli/array/element.h"
 #include "cli/output/output.h"
 #include "client/handle.h"
 #include "client/regions/handle.h"
@@ -72,6 +73,32 @@ static bool check_region(const struct cli *cli, struct mcomp_region *region, con
 bool overwrite_check(const struct cli *cli, struct mcomp_region *region)
 {
     return check_region(cli, region, NULL);
+}
+
+bool overwrite_check_integer(const struct cli *cli, const struct mcomp_region *region, uint64_t address)
+{
+    char type_name[ELEMENT_NAME_BYTES];
+    const struct mcomp_region_info *info = region ? mcomp_region_info(region) : NULL;
+    if (!info || !info->type[0] || !region->grid->protect_structures)
+        return true;
+    const struct element_type type = element_type_parse(info->type);
+    if (!element_is_numeric(&type)) /* A record may have such an integer at any offset. */
+        return true;
+    if (type.is_big_endian || (type.number != NUMBER_INT64 && type.number != NUMBER_UINT64)) {
+        cli_message(cli,
+                    "%s is an array of %s, not of little-endian 64-bit integers; nothing was changed: use it from "
+                    "Python, or add --force to treat 8 of its bytes as such an integer",
+                    OUTPUT_NAME(info->name), element_type_name(&type, type_name));
+        return false;
+    }
+    if ((address - info->address) % type.bytes != 0) {
+        cli_message(cli,
+                    "the offset is inside an element of the array %s; nothing was changed: offsets count bytes, so "
+                    "multiply an index by 8",
+                    OUTPUT_NAME(info->name));
+        return false;
+    }
+    return true;
 }
 
 bool overwrite_check_lock(const struct cli *cli, const char *name)

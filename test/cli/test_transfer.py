@@ -126,6 +126,13 @@ class Refusals(unittest.TestCase):
             grid.mcomp("save", "--raw", "a+8", 8, path)
             self.assertEqual(path.read_bytes(), npy[8:16])
             grid.mcomp("write", "a", "--hex", "00")
+            for name, element in ("ints", "i8"), ("short", "i4"), ("big", ">i8"):
+                grid.mcomp("region", "create", name, "--type", element, "--shape", 4)
+            for at in "a", "short", "big", "ints+1":  # None of these is a little-endian 64-bit element.
+                for arguments in ("add", at, 1), ("cas", at, 0, 1), ("txn", f"add {at} 1"):
+                    done = run(*arguments, config=grid.config)
+                    self.assertEqual((done.returncode, "nothing was changed" in done.stderr), (1, True), (arguments, done.stderr))
+            self.assertEqual([grid.mcomp("add", *at, 1).stdout for at in (["ints+8"], ["ints+8"], ["--force", "short"])], [b"0\n", b"1\n", b"0\n"])
             grid.mcomp("save", 0, "all", grid.path("all"))  # A whole grid may start with an array.
             grid.mcomp("load", grid.path("all"), 0)
             grid.mcomp("region", "create", "file", len(npy))  # A region without a type holds any file.

@@ -34,7 +34,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     enum cli_exit placed = at.region ? place_open(cli, grid, &at, &(uint64_t){8}, &region) : CLI_DONE;
     if (placed != CLI_DONE)
         return placed;
-    if (settings->delta != 0 && !overwrite_check(cli, region)) {
+    if (!overwrite_check_integer(cli, region, at.address) || (settings->delta != 0 && !overwrite_check(cli, region))) {
         mcomp_region_close(region);
         return CLI_FAILED;
     }

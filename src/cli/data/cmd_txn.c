@@ -234,6 +234,8 @@ static enum cli_exit find_places(const struct cli *cli, struct mcomp *grid, stru
         enum cli_exit placed = item->at.region ? place_open(cli, grid, &item->at, &item->length, &item->region) : CLI_DONE;
         if (placed != CLI_DONE)
             return placed;
+        if (item->verb == VERB_ADD && !overwrite_check_integer(cli, item->region, item->at.address))
+            return CLI_FAILED;
         if (is_change(item) && item->region && mcomp_region_info(item->region)->id != checked_id) {
             if (!overwrite_check(cli, item->region))
                 return CLI_FAILED;
