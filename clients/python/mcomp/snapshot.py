@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Callable, NoReturn
 from google.protobuf.message import DecodeError
 
 from ._base import wire
+from ._base.handle import create_nonce_state
 from ._base.portable import read_at
 from ._data import full_names
 from ._data.calls import Data, view_of
@@ -90,7 +91,7 @@ class Snapshot:
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickled or copied it opens the file anew, which must be there."""
-        return type(self), (os.path.abspath(self.path),)
+        return type(self), (os.path.abspath(self.path),), create_nonce_state()
 
     def close(self) -> None:
         """Close the file."""

@@ -4,18 +4,21 @@
 import asyncio
 import copy
 import importlib.util
+import io
 import pickle
 import unittest
 from multiprocessing.reduction import ForkingPickler
 
 import numpy as np
-import support  # noqa: F401
+import support
 from lib import case
 from lib import grid as real
 from lib.waiting import PATIENCE_S
 
 import mcomp
 import mcomp.aio
+
+GOLDEN = support.ROOT / "test" / "compat" / "golden" / "snapshot-v1.mcsnap"
 
 
 class Pickles(unittest.TestCase):
@@ -50,6 +53,16 @@ class Pickles(unittest.TestCase):
             self.assertRaises(TypeError, pickle.dumps, handle)
         for handle, key in self.others:
             self.assert_same_data(handle, copy.deepcopy(handle.shared()), key)
+
+    def test_no_two_pickles_of_a_reference_are_equal(self):
+        """Caches such as joblib.Memory hash the pickle of an argument, whose data may have changed."""
+        grid = self.grid
+        with mcomp.Snapshot(GOLDEN) as snapshot:
+            for handle in grid, grid.region("array"), grid.log("log"), grid.jobs("jobs"), snapshot:
+                self.assertNotEqual(pickle.dumps(handle), pickle.dumps(handle), handle)
+
+    def test_numpy_does_not_save_only_the_keys_of_a_dictionary(self):
+        self.assertRaisesRegex(TypeError, r"d\.copy\(\)", np.savez, io.BytesIO(), entries=self.grid.dict("entries"))
 
     def test_multiprocessing_passes_a_reference(self):
         for handle, key in self.all:

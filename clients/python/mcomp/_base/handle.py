@@ -21,6 +21,12 @@ def refuse_pickle(message: str, protocol: Any) -> NoReturn:
     raise (pickle.PicklingError if protocol == JOBLIB_HASH_PROTOCOL else TypeError)(message)
 
 
+def create_nonce_state() -> dict[str, bytes]:
+    """Returns an attribute for the pickled state of a grid or snapshot file. It makes each pickle of a reference to
+    their data differ. Otherwise, caches that hash a pickle would return results for old contents."""
+    return {"_nonce": os.urandom(16)}
+
+
 def allow_multiprocessing(handle_type: type[Handle]) -> None:
     """Lets ``multiprocessing`` pass objects of exactly this type as references."""
     if handle_type not in _registered:
@@ -30,7 +36,7 @@ def allow_multiprocessing(handle_type: type[Handle]) -> None:
         _registered.add(handle_type)
 
 
-def _unpickle[T: Handle](handle_type: type[T], state: dict[str, Any], _nonce: bytes) -> T:
+def _unpickle[T: Handle](handle_type: type[T], state: dict[str, Any]) -> T:
     allow_multiprocessing(handle_type)
     handle = handle_type.__new__(handle_type)
     vars(handle).update(state)
@@ -49,7 +55,7 @@ class Handle:
     def shared(self) -> Self:
         """Return a handle to the same data that any pickler stores as a reference, without the data. Pass it to the
         workers of joblib, Ray and dask. ``multiprocessing`` does not need it."""
-        return _unpickle(type(self), {**vars(self), "_is_shared": True}, b"")
+        return _unpickle(type(self), {**vars(self), "_is_shared": True})
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         if not self._is_shared:
@@ -57,5 +63,4 @@ class Handle:
         return self._reduce_to_reference()
 
     def _reduce_to_reference(self) -> Any:
-        """Each pickle differs, or caches that hash it would return results for old contents."""
-        return _unpickle, (type(self), vars(self), os.urandom(16))
+        return _unpickle, (type(self), vars(self))

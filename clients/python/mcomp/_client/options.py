@@ -10,6 +10,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Union
 
+from .._base.handle import create_nonce_state
 from .._base.hooks import NULL_SCOPE, Hook, NullScope, HookScope, hooks, report_warning
 from .._base.portable import call_after_fork
 from .._base.units import DefaultTimeout, Duration, to_seconds, check_flags
@@ -117,7 +118,7 @@ class Options:
         """Omits the hooks, which may not be picklable, the resolved addresses and mappings, which differ in another
         process, and the caches, which may be large."""
         omitted = ("hooks", "locator", "local", "layouts", "near_caches")
-        return {name: value for name, value in vars(self).items() if name not in omitted}
+        return {name: value for name, value in vars(self).items() if name not in omitted} | create_nonce_state()
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
