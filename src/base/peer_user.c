@@ -14,6 +14,8 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 
+#include "base/unix_socket.h"
+
 #define OVERFLOW_USER 65534u /* What the kernel reports for all users that this user namespace does not map. */
 #define ENDPOINT_BYTES 48u
 #define LINE_BYTES 512u
@@ -110,7 +112,14 @@ static bool maps_all_users(void)
     return maps_all;
 }
 
-uid_t peer_user_id(int fd)
+static uid_t find_unix_user(int fd)
+{
+    struct ucred peer;
+    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof peer}) == 0 ? peer.uid
+                                                                                          : PEER_USER_UNKNOWN;
+}
+
+static uid_t find_tcp_user(int fd)
 {
     union address peer_name = {0}, own_name = {0};
     if (getpeername(fd, &peer_name.any, &(socklen_t){sizeof peer_name}) != 0 ||
@@ -120,7 +129,11 @@ uid_t peer_user_id(int fd)
     uid_t user = query_sock_diag(&peer, &own);
     if (user == PEER_USER_UNKNOWN && IN6_IS_ADDR_V4MAPPED(&peer.sin6_addr))
         user = search_proc(&peer, &own, true);
-    if (user == PEER_USER_UNKNOWN)
-        user = search_proc(&peer, &own, false);
+    return user != PEER_USER_UNKNOWN ? user : search_proc(&peer, &own, false);
+}
+
+uid_t peer_user_id(int fd)
+{
+    const uid_t user = is_unix_socket(fd) ? find_unix_user(fd) : find_tcp_user(fd);
     return user != OVERFLOW_USER || maps_all_users() ? user : PEER_USER_UNKNOWN;
 }

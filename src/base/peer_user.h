@@ -7,8 +7,8 @@
 
 #define PEER_USER_UNKNOWN ((uid_t) - 1)
 
-/** Returns the user who owns the peer of the TCP socket `fd`. Returns PEER_USER_UNKNOWN if the peer is not in this
- *  network namespace, or if the kernel cannot tell. Thread-safe. */
+/** Returns the user who owns the peer of the TCP or Unix socket `fd`. Returns PEER_USER_UNKNOWN if a TCP peer is not in
+ *  this network namespace, or if the kernel cannot tell. Thread-safe. */
 uid_t peer_user_id(int fd);
 
 #endif

@@ -611,7 +611,7 @@ void server_tell_refused(const struct node *node, struct channel *channel, enum 
         gateway_refuse(channel, code, why);
         return;
     }
-    struct wire_request none = {.op = WIRE_OP_NONE, .id = code == MCOMP_UNAUTHENTICATED ? first_id(channel) : 0};
+    struct wire_request none = {.op = WIRE_OP_NONE, .id = code == MCOMP_UNAUTHENTICATED || code == MCOMP_PERMISSION_DENIED ? first_id(channel) : 0};
     const struct iovec answer = {frame, (size_t)(reply_put_error(node, frame, &none, code, why) - frame)};
     (void)channel_send(channel, &answer, 1);
 }

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """mcomp dev: the grid works, keeps its data if asked to, and leaves nothing behind however it stops."""
 
+import contextlib
 import fcntl
 import glob
 import itertools
@@ -26,6 +27,35 @@ from lib.production import Disk
 from lib.waiting import PATIENCE, PATIENCE_S, wait_for_end, wait_until
 
 SMALL = ("--nodes", "2", "--size", "4MiB")
+# The preface of HTTP/2, empty settings, and the headers of a POST to /.
+GRPC_REQUEST = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes.fromhex("000000040000000000 000003010500000001 838684")
+
+
+def list_unix_sockets(pid):
+    """Returns the abstract addresses on which a server accepts local clients."""
+    links = set()
+    for path in glob.glob(f"/proc/{pid}/fd/*"):
+        with contextlib.suppress(FileNotFoundError):
+            links.add(os.readlink(path))
+    rows = [line.split() for line in pathlib.Path("/proc/net/unix").read_text(encoding="latin-1").splitlines()]
+    return {row[7].replace("@", "\0") for row in rows if f"socket:[{row[6]}]" in links and "@mcomp." in row[-1]}
+
+
+def exchange_as_other_user(address, request):
+    """Sends the request on a socket of another user. Returns the response, up to a refusal or its end."""
+    os.seteuid(1234)
+    try:
+        client = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.AF_INET)
+        client.connect(address)
+    finally:
+        os.seteuid(0)
+    response = b""
+    with client, contextlib.suppress(ConnectionError):
+        client.settimeout(PATIENCE_S)
+        client.sendall(request)
+        while b"--trusted-users" not in response and (data := client.recv(4096)):
+            response += data
+    return response
 
 
 def read_stat(pid):
@@ -145,6 +175,26 @@ class Running(DevCase):
         with self.assertRaisesRegex(urllib.error.HTTPError, "401"):
             opener.open(page + "api/grid", timeout=PATIENCE_S)
         self.assertIsNone(self.start(*SMALL, "--no-web").ready["web"])
+
+    def test_other_users_need_the_option(self):
+        if subprocess.run(["setpriv", "--reuid=1234", "true"], capture_output=True, check=False).returncode:
+            self.skipTest("needs root")
+        refusal = b"--trusted-users"
+        dev = self.start(*SMALL, "--no-web")
+        for process in dev.ready["processes"].values():
+            self.assertIn(refusal, exchange_as_other_user(("127.0.0.1", process["port"]), b""))
+        server = "127.0.0.1", dev.ready["processes"]["mcompd-0"]["port"]
+        self.assertIn(refusal, exchange_as_other_user(server, GRPC_REQUEST))
+        names = list_unix_sockets(dev.pids["mcompd-0"])
+        self.assertEqual([refusal in exchange_as_other_user(name, b"") for name in names], [True, True])
+        command = ["setpriv", "--reuid=1234", shutil.copy(program("mcomp"), self.directory), "--timeout", PATIENCE]
+        self.directory.chmod(0o755)
+        for grid, status in (dev, 1), (self.start(*SMALL, "--no-web", "--trusted-users"), 0):
+            done = subprocess.run(
+                [*command, "--connect", grid.ready["url"], "add", "0", "1"], capture_output=True, cwd="/", check=False
+            )
+            self.assertEqual((done.returncode, refusal in done.stderr), (status, status == 1), done.stderr)
+        self.assertEqual(self.output(dev, "add", 0, 0), "0\n")
 
     def test_killed_processes_are_restarted_with_their_data(self):
         dev = self.start(*SMALL)

@@ -12,6 +12,7 @@
 #include "base/minmax.h"
 #include "cli/dev/probe.h"
 #include "cli/web/cmd_web.h"
+#include "net/daemon/daemon.h"
 #include "net/daemon/notify.h"
 
 #define LOG_PATH_BYTES (PATH_MAX + CHILD_NAME_BYTES + 8)
@@ -123,6 +124,8 @@ static _Noreturn void exec_daemon(const struct local_grid *grid, struct plan_pro
 {
     char pid[16];
     snprintf(pid, sizeof pid, "%d", (int)getpid());
+    if (grid->is_private && setenv(DAEMON_PRIVATE_VARIABLE, "1", 1) != 0)
+        exit_with_errno(DAEMON_PRIVATE_VARIABLE);
     if (dup2(socket_fd, NOTIFY_LISTEN_FD) >= 0 && fcntl(NOTIFY_LISTEN_FD, F_SETFD, 0) == 0 &&
         setenv("LISTEN_FDS", "1", 1) == 0 && setenv("LISTEN_PID", pid, 1) == 0 && setenv("MCOMP_RUNNER", "dev", 1) == 0)
         process_exec_daemon(&grid->programs, grid->config_path, get_daemon(process), NULL, 0);

@@ -18,7 +18,7 @@ struct dev_settings {
     uint64_t nodes, port, copies; /* 0 if not given */
     uint64_t size;
     const char *data, *listen;
-    bool free_ports, no_web, trusted_network;
+    bool free_ports, no_web, trusted_users, trusted_network;
 };
 
 static const struct dev_settings dev_defaults = {.size = SIZE_NOT_GIVEN};
@@ -69,6 +69,10 @@ static const struct arg_spec dev_options[] = {
      .value = "HOST",
      .offset = offsetof(struct dev_settings, listen),
      .help = "address to listen on; default $MCOMP_DEV_LISTEN,\nor 127.0.0.1"},
+    {.name = "trusted-users",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct dev_settings, trusted_users),
+     .help = "let every user of this machine read and change all\ndata; by default, only you and root may"},
     {.name = "trusted-network",
      .kind = ARG_FLAG,
      .offset = offsetof(struct dev_settings, trusted_network),
@@ -176,6 +180,7 @@ static enum cli_exit run_dev(const struct cli *cli, const void *opaque)
                  .journal = settings->data != NULL,
                  .web = !settings->no_web},
         .data = {.lock_fd = -1},
+        .is_private = !settings->trusted_users && !settings->trusted_network,
     };
     struct err err;
     enum cli_exit code = check_settings(cli, settings);

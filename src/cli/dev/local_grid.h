@@ -20,6 +20,7 @@ struct local_grid {
     char config_path[PATH_MAX + 16];
     struct daemon_programs programs;
     char web_token[WEB_TOKEN_TEXT_BYTES];
+    bool is_private;             /* the daemons serve only root and this user */
     bool has_requested_recovery; /* the user has been told to run mcomp recover */
     /* if the default size did not fit into /dev/shm: the size of one into which it would; else 0 */
     uint64_t wanted_shm_mib;

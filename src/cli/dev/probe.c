@@ -56,7 +56,8 @@ static enum mcomp_status wait_for_nodes(struct mcomp *grid, const struct config 
             node++;
         else if (stop_for_recovery && awaits_user(grid, node))
             return err_set(err, MCOMP_DATA_LOSS, "node %" PRIu32 " waits for 'mcomp recover'", node);
-        else if (clock_mono_ns() < deadline_ns)
+        /* A private grid refuses even this probe if the kernel does not report the users of sockets. */
+        else if (clock_mono_ns() < deadline_ns && err->code != MCOMP_PERMISSION_DENIED)
             (void)poll(NULL, 0, RETRY_MS);
         else
             return err->code;

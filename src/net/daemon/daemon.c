@@ -329,6 +329,7 @@ enum mcomp_status daemon_bind(struct listener *listener, enum config_process pro
     enum mcomp_status code = listener_bind(listener, listen_at, err);
     if (code != MCOMP_OK)
         return code;
+    listener->is_private = getenv(DAEMON_PRIVATE_VARIABLE) != NULL;
     const struct config_endpoint *exposed = listener_is_public(listener) ? listen_at : &secured.self.outside;
     if (secured.self.outside.port && (code = outside_port_bind(listener, secured.config, listen_at, &secured.self.outside, err)) != MCOMP_OK)
         err_wrap(err, code, "outside_%s = %s", config_address_keys[process], secured.self.outside.text);

@@ -15,6 +15,10 @@ enum { DAEMON_EXIT_OK = 0, DAEMON_EXIT_FAILED = 1, DAEMON_EXIT_USAGE = 2 };
 
 #define DAEMON_GO_ON (-1) /* of functions that return an exit code when the program is to end */
 
+/* `mcomp dev` sets this environment variable for daemons that must serve only root and their own user. It is no key of mcomp.cfg, because 0.9 could not
+ * read the file of a stored grid then. */
+#define DAEMON_PRIVATE_VARIABLE "MCOMP_DEV_PRIVATE"
+
 struct daemon_option {
     const char *name;
     const char *value; /* "=FILE", "" when it takes none */

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -12,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/peer_user.h"
 #include "base/unix_socket.h"
 #include "net/daemon/notify.h"
 #include "net/daemon/tls_accept.h"
@@ -28,6 +30,10 @@ static const struct listener_refusal no_descriptor = {
 static const struct listener_refusal no_file_of_machine = {
     "the server's machine has as many files open as it allows, and a connection is one: raise its limit (sysctl fs.file-max)",
     "the machine has as many files open as it allows: connections are being refused; raise the limit (sysctl fs.file-max)"};
+static const struct listener_refusal other_user = {
+    "this local grid serves only root and the user who started it, and the kernel identifies the client as neither: "
+    "start 'mcomp dev' with --trusted-users to let every user of this machine read and change its data",
+    "refused a client that belongs neither to this process's user nor to root"};
 
 /* ---- binding ---- */
 
@@ -248,7 +254,7 @@ static void refuse(struct listener *listener, struct channel *channel, const str
 {
     char unread[4096];
     if (channel->tls || !listener->tls_accept) /* else he would take it for the answer of a server without TLS */
-        listener->calls.refuse(listener->calls.arg, channel, MCOMP_RESOURCE_EXHAUSTED, why->client);
+        listener->calls.refuse(listener->calls.arg, channel, why == &other_user ? MCOMP_PERMISSION_DENIED : MCOMP_RESOURCE_EXHAUSTED, why->client);
     (void)!recv(channel->fd, unread, sizeof unread, MSG_DONTWAIT); /* what is not read before the end takes the answer away from the client */
     channel_close(channel);
     listener->refused++;
@@ -260,7 +266,7 @@ static void decide(struct listener *listener, struct listener_undecided *undecid
     struct channel channel = channel_plain(undecided->reader.fd);
     ev_io_stop(listener->loop, &undecided->reader);
     ev_timer_stop(listener->loop, &undecided->timeout);
-    if (channel_is_http2(&channel))
+    if (undecided->why != &other_user && channel_is_http2(&channel))
         listener->serve_http2(channel);
     else
         refuse(listener, &channel, undecided->why);
@@ -277,13 +283,15 @@ static void undecided_timeout_cb(struct ev_loop *loop UNUSED, ev_timer *watcher,
     decide(watcher->data, (struct listener_undecided *)(void *)((char *)watcher - offsetof(struct listener_undecided, timeout)));
 }
 
-/** Keeps a refused connection until its first input, if it may be HTTP/2. Returns false if it must be refused at once. */
+/** Keeps a refused connection until its first input, if it may be HTTP/2, or if the refusal must be the response to that input. Returns false if it must be
+ *  refused at once. */
 static bool defer_refusal(struct listener *listener, const struct channel *channel, const struct listener_refusal *why)
 {
     struct listener_undecided *undecided = listener->undecided, *end = undecided + LISTENER_UNDECIDED_MAX;
     while (undecided < end && undecided->why)
         undecided++;
-    if (!listener->serve_http2 || channel->tls || undecided == end || is_unix_socket(channel->fd))
+    const bool may_be_http2 = listener->serve_http2 && !channel->tls && !is_unix_socket(channel->fd);
+    if (undecided == end || (!may_be_http2 && why != &other_user))
         return false;
     undecided->why = why;
     ev_io_init(&undecided->reader, undecided_input_cb, channel->fd, EV_READ);
@@ -333,8 +341,25 @@ static bool answer_stranger(void *arg, struct channel *channel)
     return listener->calls.answer && listener->calls.answer(listener->calls.arg, channel);
 }
 
+/** Returns true if the client belongs to root or to this process's user. Otherwise, takes ownership of the connection and refuses it. */
+static bool check_user(struct listener *listener, int fd)
+{
+    const uid_t user = peer_user_id(fd);
+    if (user == 0 || user == geteuid())
+        return true;
+    struct channel channel = channel_plain(fd);
+    /* A socket that its client has already closed has no user. It must not be logged or counted as a refusal. */
+    if (user == PEER_USER_UNKNOWN && poll(&(struct pollfd){.fd = fd, .events = POLLRDHUP}, 1, 0) > 0)
+        channel_close(&channel);
+    else if (!defer_refusal(listener, &channel, &other_user))
+        refuse(listener, &channel, &other_user);
+    return false;
+}
+
 static void accepted(struct listener *listener, int fd)
 {
+    if (listener->is_private && !check_user(listener, fd))
+        return;
     if (listener->tls_accept)
         tls_accept_submit(listener->tls_accept, fd);
     else

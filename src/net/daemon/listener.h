@@ -49,7 +49,8 @@ struct listener_socket {
     ev_io watcher;
 };
 
-/** A plaintext connection for which there is no native slot. HTTP/2 has its own limit, so the refusal waits for the first input. */
+/** A refused plaintext connection that waits for its first input. That input shows whether the client speaks HTTP/2, which has its own connection limit and
+ *  its own form of refusal. */
 struct listener_undecided {
     const struct listener_refusal *why; /* NULL if this entry is free */
     ev_io reader;                       /* owns its descriptor */
@@ -65,6 +66,7 @@ struct listener {
     unsigned count;
     /** Takes ownership of a connection that speaks HTTP/2, whose input has not been read. NULL if that is not served. Set it after listener_bind(). */
     void (*serve_http2)(struct channel channel);
+    bool is_private; /* Serve only root and this process's user. Set it after listener_bind(). */
     struct listener_undecided undecided[LISTENER_UNDECIDED_MAX];
     struct tls_accept *tls_accept; /* owned; NULL: without TLS */
     int spare_fd;      /* owned: given up for a moment when descriptors run out, so that a client can be refused instead of left waiting */

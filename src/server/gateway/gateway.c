@@ -280,7 +280,8 @@ void gateway_adopt(struct channel channel, const uint8_t *input, size_t bytes)
 void gateway_refuse(struct channel *channel, enum mcomp_status code, const char *reason)
 {
     /* Other refusals mean that the process lacks descriptors or memory, so the connection must go at once. */
-    if (code != MCOMP_UNAUTHENTICATED || queue_arrival(*channel, code, reason, NULL, 0) != NULL) {
+    const bool is_denial = code == MCOMP_UNAUTHENTICATED || code == MCOMP_PERMISSION_DENIED;
+    if (!is_denial || queue_arrival(*channel, code, reason, NULL, 0) != NULL) {
         http2_send_refusal(channel, code, reason);
         return;
     }
