@@ -182,6 +182,18 @@ class RoundTrip(unittest.TestCase):
             self.grid.mcomp("dict", "load", form, "-", "--format", form, stdin=saved)
             self.assert_entries(form, {b"token": ("text", b"abc", False)})
 
+    def test_tables_drop_types_only_on_request(self) -> None:
+        for kind, form in ("integer", "csv"), ("real", "tsv"), ("json", "csv-semicolon"), ("data", "csv"):
+            entries = {b"a": (kind, b"[1]" if kind == "json" else b"1.5" if kind == "real" else b"1", False)}
+            self.store(kind, entries)
+            path = self.grid.path(kind)
+            done = run("dict", "save", kind, path, "--format", form, config=self.grid.config)
+            self.assertEqual((done.returncode, os.path.exists(path)), (1, False))
+            self.assertRegex(done.stderr, f"type {kind}.*--format json.*--no-types")
+            self.grid.mcomp("dict", "save", kind, path, "--format", form, "--no-types")
+            self.grid.mcomp("dict", "load", f"{kind}-copy", path, "--format", form, "--type", kind)
+            self.assert_entries(f"{kind}-copy", entries)
+
     def test_tables_keep_texts_and_have_no_formulas(self) -> None:
         entries = {random_text(self.rng, 1): ("text", random_text(self.rng), False) for _ in range(ENTRIES)}
         self.store("from", entries)
@@ -214,7 +226,8 @@ class RoundTrip(unittest.TestCase):
 
     def test_numbers_stay_numbers_in_a_table(self) -> None:
         self.store("from", {b"a": ("real", b"-1e-07", False)})
-        self.assertEqual(self.copy("from", "to", "--format", "csv"), b"a,-1e-07\n")
+        saved = self.grid.mcomp("dict", "save", "from", "-", "--format", "csv", "--no-types").stdout
+        self.assertEqual(saved, b"a,-1e-07\n")
 
     def test_a_table_that_a_spreadsheet_saved_again(self) -> None:
         """The spreadsheet has dropped the quotes around fields with an apostrophe."""
@@ -226,7 +239,7 @@ class RoundTrip(unittest.TestCase):
 
     def test_binary_values_cannot_be_saved_as_a_table(self) -> None:
         self.store("from", {b"face": ("data", b"\xff\xd8", False)})
-        done = run("dict", "save", "from", self.grid.path("faces.csv"), config=self.grid.config)
+        done = run("dict", "save", "from", self.grid.path("faces.csv"), "--no-types", config=self.grid.config)
         self.assertEqual((done.returncode, os.path.exists(self.grid.path("faces.csv"))), (1, False))
         self.assertRegex(done.stderr, '"face" has bytes that are not UTF-8.*--format json')
 

@@ -12,11 +12,12 @@
 #include "cli/output/output.h"
 #include "cli/structures/dictionary.h"
 #include "cli/structures/entry_file.h"
+#include "cli/structures/value.h"
 
 struct save_settings {
     const char *name, *file;
     unsigned format;
-    bool verbatim, no_expiry;
+    bool verbatim, no_expiry, no_types;
 };
 
 static const struct arg_spec options[] = {
@@ -34,6 +35,10 @@ static const struct arg_spec options[] = {
      .kind = ARG_FLAG,
      .offset = offsetof(struct save_settings, no_expiry),
      .help = "save entries that expire without their times, as csv\nand tsv need"},
+    {.name = "no-types",
+     .kind = ARG_FLAG,
+     .offset = offsetof(struct save_settings, no_types),
+     .help = "save numbers, bytes and JSON as text in a csv or tsv\nfile"},
 };
 static const struct arg_spec operands[] = {
     {.name = "NAME",
@@ -50,7 +55,7 @@ static const struct save_settings defaults = {.format = ENTRY_BY_NAME};
 struct saver {
     struct out out;
     struct entry_options options;
-    bool omits_expiry;
+    bool omits_expiry, omits_types;
     uint64_t saved, limits; /* `limits` counts rate limiter entries, which are skipped. */
     struct err problem;     /* Error from writing an entry. Its code is MCOMP_OK if there was none. */
 };
@@ -68,6 +73,13 @@ static int save_entry(void *arg, const struct mcomp_dict_entry *entry)
         (void)err_set(&saver->problem, MCOMP_INVALID_ARGUMENT,
                       "the dictionary has entries that expire, and csv and tsv cannot store their times: "
                       "use --format json, or add --no-expiry to save them as permanent entries");
+        return 1;
+    }
+    if (entry->value.type != MCOMP_VALUE_TEXT && saver->options.format != ENTRY_JSON && !saver->omits_types) {
+        (void)err_set(&saver->problem, MCOMP_INVALID_ARGUMENT,
+                      "the dictionary has values of type %s, and csv and tsv cannot store their types: "
+                      "use --format json, or add --no-types to save them as text",
+                      value_type_name(&entry->value));
         return 1;
     }
     saver->saved++;
@@ -127,6 +139,7 @@ static enum cli_exit run(const struct cli *cli, struct mcomp *grid, const void *
     saver->options = (struct entry_options){.format = entry_format_of(settings->format, settings->file),
                                             .verbatim = settings->verbatim};
     saver->omits_expiry = settings->no_expiry;
+    saver->omits_types = settings->no_types;
     enum cli_exit code = dictionary_open(cli, grid, settings->name, false, &dict);
     if (code == CLI_DONE && output_file_open(&file, settings->file, 0, 0600, &err) != MCOMP_OK)
         code = cli_fail_err(cli, &err);
@@ -144,9 +157,9 @@ const struct command command_dict_save = {
     .summary = "write all entries of a dictionary to a file",
     .description = "Write each entry of dictionary NAME on a line of FILE, which 'mcomp dict load'\n"
                    "reads again. The order means nothing. FILE is created or replaced only when it\n"
-                   "is complete. The formats csv and tsv keep no types, and refuse entries that\n"
-                   "expire. In them, a text that a spreadsheet would take for a formula gets an\n"
-                   "apostrophe in front, which 'mcomp dict load' removes.",
+                   "is complete. The formats csv and tsv refuse entries that expire, and values\n"
+                   "other than text. In them, a text that a spreadsheet would take for a formula\n"
+                   "gets an apostrophe in front, which 'mcomp dict load' removes.",
     .examples = "  mcomp dict save sessions sessions.jsonl\n"
                 "  mcomp dict save sessions - | jq -r .key",
     .options = ARG_TABLE(options),
