@@ -119,6 +119,9 @@ class Refusals(unittest.TestCase):
                 for arguments in ("load", other, at), ("load", "-", at), ("write", at, "--file", other):
                     refused(*arguments, stdin=b"\2" * 8)
             refused("write", "a", stdin=b"\2" * 8)
+            refused("write", "a+8", "--text", "1.5")
+            done = run("save", "--npy", "a", grid.path("a.npz"), config=grid.config)
+            self.assertEqual((done.returncode, "named like, a .npz" in done.stderr), (2, True), done.stderr)
             for arguments in ("a", path), (address, 512, path), ("a", grid.path("a.NPZ")), (0, "all", grid.path("a.mcsnap")):
                 refused("save", *arguments)
             self.assertEqual((path.exists(), grid.mcomp("save", "--npy", "a", "-").stdout[-512:]), (False, npy[-512:]))
@@ -126,6 +129,7 @@ class Refusals(unittest.TestCase):
             grid.mcomp("save", "--raw", "a+8", 8, path)
             self.assertEqual(path.read_bytes(), npy[8:16])
             grid.mcomp("write", "a", "--hex", "00")
+            grid.mcomp("write", "a", "--raw", "--text", "1.5")
             for name, element in ("ints", "i8"), ("short", "i4"), ("big", ">i8"):
                 grid.mcomp("region", "create", name, "--type", element, "--shape", 4)
             for at in "a", "short", "big", "ints+1":  # None of these is a little-endian 64-bit element.

@@ -284,6 +284,9 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
         return cli_quit(cli, CLI_USAGE, "--npy and --raw cannot be combined: use one of them");
     if (settings->npy && (!settings->at.region || strchr(settings->at.region, '+') || settings->length != ARG_ALL))
         return cli_quit(cli, CLI_USAGE, "--npy saves an entire region: give its name, without an offset or length");
+    const struct file_format *expected = settings->npy ? file_format_from_output(settings->file) : NULL;
+    if (expected && strcmp(expected->suffix, ".npy") != 0)
+        return cli_quit(cli, CLI_USAGE, "--npy writes a .npy file, but FILE is, or is named like, %s: choose another name", expected->description);
     if (to_stdout && cli->json)
         return cli_quit(cli, CLI_USAGE, "FILE - and --json both use standard output: choose one");
     if (to_stdout && cli->out_terminal)

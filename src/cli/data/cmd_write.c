@@ -48,6 +48,7 @@ static enum cli_exit run(const struct cli *cli, const void *opaque)
     if (status != MCOMP_OK)
         return cli_fail_err(cli, &err);
     source.is_raw |= settings->raw;
+    source.is_text = settings->text && !settings->raw;
     source.trusts_address = !settings->file;
     enum cli_exit code = CLI_FAILED;
     if (cli_open(cli, 0, &grid) == MCOMP_OK) {

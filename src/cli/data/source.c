@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "cli/array/element.h"
 #include "cli/data/local_file.h"
 #include "cli/file_format.h"
 #include "cli/grid_nodes.h"
@@ -180,6 +181,21 @@ static enum mcomp_status check_format(const struct destination *to, const struct
     return MCOMP_OK;
 }
 
+/** Refuses text for a named array of numbers, whose elements would get the codes of its characters. An array of uint8 may hold text.
+ *  Returns false after reporting a refusal. */
+static bool check_text(const struct cli *cli, const struct mcomp_region *region)
+{
+    char type_name[ELEMENT_NAME_BYTES];
+    if (!region || !mcomp_region_info(region)->type[0])
+        return true;
+    const struct element_type type = element_type_parse(mcomp_region_info(region)->type);
+    if (!element_is_numeric(&type) || type.number == NUMBER_UINT8)
+        return true;
+    cli_message(cli, "the characters would be stored as the elements of an array of %s: assign numbers from Python, use 'mcomp load --npy', "
+                "or add --raw to store the characters", element_type_name(&type, type_name));
+    return false;
+}
+
 /** A filter that checks the first piece of a pipe, and then removes itself. */
 static enum mcomp_status check_first_piece(void *arg, uint8_t *bytes, size_t *length, struct err *err)
 {
@@ -203,7 +219,7 @@ enum cli_exit source_to_grid(const struct cli *cli, struct mcomp *grid, struct s
         cli_message(cli, "%s is %s: %s", source->name, format->description, format->load_remedy);
     if (placed != CLI_DONE)
         return placed;
-    if (!overwrite_check_source(cli, region, at.address, source)) {
+    if ((source->is_text && !check_text(cli, region)) || !overwrite_check_source(cli, region, at.address, source)) {
         mcomp_region_close(region);
         return CLI_FAILED;
     }

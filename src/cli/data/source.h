@@ -14,6 +14,7 @@ struct source {
     size_t taken;     /* of memory */
     uint64_t stored;  /* bytes that source_to_grid() has stored */
     bool is_raw;      /* Store the bytes as they are, even in an array. */
+    bool is_text;     /* The bytes are characters, which must not be stored in a named array of numbers. */
     bool trusts_address; /* Do not look for an array at a plain address, unless the bytes have a known format. */
     /** Optional. Changes or shortens each piece of a file before it is stored. */
     enum mcomp_status (*filter)(void *arg, uint8_t *bytes, size_t *length, struct err *err);

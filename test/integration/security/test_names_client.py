@@ -101,7 +101,7 @@ class ClientCase(unittest.TestCase):
             user, "region", "create", "shop:grid", "--type", "f8", "--shape", "4x2", "--node", 0, "--align", "64KiB"
         )
         self.run_as(user, "region", "grow", "shop:grid", 128)
-        self.run_as(user, "write", "shop:grid+120", "--text", "end")
+        self.run_as(user, "write", "shop:grid+120", "--raw", "--text", "end")
         regions = self.regions(user)
         self.assertLessEqual(
             {"dict/shop:cart", "dict/shop:wide", "jobs/shop:mail", "log/shop:events", "shop:lock", "shop:grid"},
