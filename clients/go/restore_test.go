@@ -200,6 +200,16 @@ func TestRestoreRegionsOfAnotherGrid(t *testing.T) {
 	}
 }
 
+func TestStructureAcrossNodesIsRefused(t *testing.T) {
+	d := &directory{entries: []regionEntry{{RegionInfo: RegionInfo{Name: "dict/a", Address: dirPage, Length: 2 * dirPage}, state: regionInUse}}}
+	if fail := checkStructuresFit(d, 2*dirPage); fail == nil || fail.Status != FailedPrecondition {
+		t.Errorf("on two nodes: %v", fail)
+	}
+	if fail := checkStructuresFit(d, 3*dirPage); fail != nil {
+		t.Errorf("on one node: %v", fail)
+	}
+}
+
 // A restore stops after all nodes are loaded but before any serves. A second run with the same file completes it.
 func TestRestoreInTwoRuns(t *testing.T) {
 	g := open(t, "")

@@ -160,6 +160,17 @@ class Training(GridCase):
                 self.assertGreater(change, 1e-4, name)
                 self.assertLess((found - right).abs().max() / change, way.tolerance, f"{name}, {form}")
 
+    def test_the_parameter_is_not_taken_for_the_whole_table(self):
+        module = mcomp.torch.Embedding(self.create_table(), external_rows=True)
+        optimizer = mcomp.torch.with_tables(torch.optim.SGD(module.parameters()))
+        self.assertRaises(AttributeError, getattr, module, "proxy")
+        with self.assertRaisesRegex(RuntimeError, "not have been used"):
+            torch.autograd.grad(module(torch.arange(2)).sum(), list(module.parameters()))
+        averaged = torch.optim.swa_utils.AveragedModel(module)
+        module(torch.arange(3)).sum().backward()
+        optimizer.step()
+        self.assertRaisesRegex(RuntimeError, "size|shape", averaged.update_parameters, module)
+
     def test_distributed_data_parallel(self):
         tables = {name: self.create_tables(way) for name, way in PARALLEL_WAYS.items()}
         adam = self.create_table(optimizer=mcomp.Adam(0.1), ids=str, scale=0)

@@ -13,7 +13,9 @@ import unittest
 
 from lib import case
 from lib.grid import Grid
+from lib.python_client import mcomp
 from lib.snapshots import take
+from lib.waiting import PATIENCE_S
 
 MIB = 1 << 20
 ENTRIES = int(os.environ.get("MCOMP_ENTRIES", "10000"))
@@ -101,6 +103,8 @@ class Resizing(unittest.TestCase):
                 done.stderr.decode(),
                 "needs larger nodes.*dict/(first|second) cannot be used.*fits on none of them; nothing was changed",
             )
+            with mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+                self.assertRaisesRegex(mcomp.FailedPrecondition, "would extend from", client.restore_snapshot, file)
             self.assertIn(b"kept", grid.mcomp("dict", "get", "before", "key").stdout)
 
 
