@@ -213,6 +213,8 @@ class Cable:
     def _forward(self, source: socket.socket, sink: socket.socket) -> None:
         late_s = self.first_s
         try:
+            # Nagle's algorithm would delay a backup's report of its sync by 40 ms.
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 16):
                 idle(late_s + self.each_s * len(data) / (1 << 16))
                 late_s = 0
