@@ -267,6 +267,22 @@ static enum mcomp_status restore_region(const struct placement *placement, const
     return MCOMP_OK;
 }
 
+/** Reports the tables that have replaced one of the snapshot, and may have had parts on lost nodes. */
+static void report_replaced_tables(const struct placement *placement, const struct region_directory *current)
+{
+    char base_name[MCOMP_REGION_NAME_BYTES];
+    for (const struct region_entry *entry = current->entries; entry < current->entries + current->count; entry++) {
+        if (!(placement_has_lost_directory(placement) || placement_is_lost(placement, entry->info.address)) ||
+            !part_get_base_name(entry, current->segment_bytes, base_name))
+            continue;
+        const struct part *old = part_list_find_structure(&placement->old_parts, base_name);
+        if (old && dict_kind(&old->dict) == DICTIONARY_TABLE &&
+            !entry_is_same_region(region_find(current, base_name), region_find(&placement->old, base_name)))
+            placement_report(placement, "%s was replaced after the snapshot, so it may lack rows: restore it by name",
+                             base_name);
+    }
+}
+
 /** Fills the parts that `current` has on lost nodes, and zeroes the snapshot's parts that have left. Otherwise an idle
  *  client could write to the stale copy. */
 static enum mcomp_status follow_directory(const struct placement *placement, const struct region_directory *current,
@@ -315,8 +331,10 @@ enum mcomp_status placement_adjust(const struct placement_input *input, struct o
     }
     if (status == MCOMP_OK && state == DIRECTORY_VALID && !placement_has_lost_directory(&placement))
         status = make_space(&placement, &current, err);
-    if (status == MCOMP_OK && state == DIRECTORY_VALID)
+    if (status == MCOMP_OK && state == DIRECTORY_VALID) {
+        report_replaced_tables(&placement, &current);
         status = follow_directory(&placement, &current, overlay, err);
+    }
     region_directory_free(&current);
     region_directory_free(&placement.old);
     part_list_free(&placement.old_parts);

@@ -10,8 +10,12 @@
 #include "base/minmax.h"
 #include "base/test_defects.h"
 #include "config/patterns.h"
+#include "core/structures/siphash.h"
 
 #define MAGIC_PREFIX "mcomp" /* start of the header of every structure */
+
+/* The temporary name that version 0.9 gave a table has a hash of the real name, and then this many random bits. */
+#define TEMPORARY_RANDOM_BITS 24u
 
 /* ---- checks against forgery ---- */
 
@@ -57,23 +61,29 @@ static enum mcomp_status detect_orphan(const struct placement *placement, const 
     return status;
 }
 
-/** Corrects an entry copy that still has the temporary name of a restore, as version 0.9 left it when it renamed a
- *  table or dictionary. The snapshot's parts with the same seed have the real name. */
-static void correct_temporary_name(const struct placement *placement, struct part *part)
+/** Gives the part another structure's name. Returns false if that is too long for its number. */
+static bool rename_part(struct part *part, const char *base_name)
 {
     char name[MCOMP_REGION_NAME_BYTES];
     struct err ignored;
-    if (!patterns_is_restore_name(part->base_name))
+    if (region_format_part_name(base_name, region_parse_part_name(part->entry.info.name, NULL), name, &ignored) !=
+        MCOMP_OK)
+        return false;
+    memcpy(part->entry.info.name, name, sizeof name);
+    memcpy(part->base_name, base_name, sizeof part->base_name);
+    return true;
+}
+
+/** Corrects an entry copy that still has the temporary name of a restore, as version 0.9 left it when it renamed a
+ *  table or dictionary. If that was before the snapshot, its parts with the same seed have the real name. */
+static void correct_temporary_name(const struct placement *placement, struct part *part)
+{
+    if (!patterns_is_restore_name(part->base_name) || !dict_has_keys(&part->dict))
         return;
-    const uint32_t number = region_parse_part_name(part->entry.info.name, NULL);
     for (size_t i = 0; i < placement->old_parts.count; i++) {
         const struct part *old = &placement->old_parts.items[i];
-        if (old->dict.seed != part->dict.seed || !dict_has_keys(&old->dict) || !dict_has_keys(&part->dict) ||
-            region_format_part_name(old->base_name, number, name, &ignored) != MCOMP_OK)
-            continue;
-        memcpy(part->entry.info.name, name, sizeof name);
-        memcpy(part->base_name, old->base_name, sizeof part->base_name);
-        return;
+        if (old->dict.seed == part->dict.seed && dict_has_keys(&old->dict) && rename_part(part, old->base_name))
+            return;
     }
 }
 
@@ -268,6 +278,56 @@ static enum mcomp_status find_candidates(const struct placement *placement, stru
     return status;
 }
 
+/* ---- structures that version 0.9 has restored after the snapshot ---- */
+
+/** Returns true if the part has a temporary name that a restore derives from the snapshot's structure `old`: from the
+ *  name of a table, or from the seed of a dictionary. */
+static bool is_restore_of(const struct part *part, const struct part *old)
+{
+    if (!patterns_is_restore_name(part->base_name) || !strstr(part->base_name, "/restoring-") ||
+        !dict_has_keys(&part->dict) || dict_kind(&part->dict) != dict_kind(&old->dict))
+        return false;
+    const uint64_t id = strtoull(strrchr(part->base_name, '-') + 1, NULL, 16),
+                   hash = siphash_1_3(0, 0, old->base_name, strlen(old->base_name));
+    return dict_kind(&old->dict) == DICTIONARY_TABLE
+               ? id >> TEMPORARY_RANDOM_BITS == (hash & UINT64_MAX >> TEMPORARY_RANDOM_BITS)
+               : id == old->dict.seed;
+}
+
+/** Returns the part of the restore that has replaced the structure of `old`, which was on a surviving node, or NULL. An
+ *  unfinished restore leaves that structure in place. Of two, the later is unfinished, or the first would be gone. */
+static const struct part *find_replacement(const struct part_list *candidates, const struct part *old)
+{
+    const struct part *first = NULL;
+    for (const struct part *part = candidates->items; part < candidates->items + candidates->count; part++) {
+        if (strcmp(part->base_name, old->base_name) == 0)
+            return NULL;
+        if (is_restore_of(part, old) && (!first || part->entry.info.created_ns < first->entry.info.created_ns))
+            first = part;
+    }
+    return first;
+}
+
+/** Gives such structures their real names. With rights by name, the name tables have them. */
+static void name_restored_structures(const struct placement *placement, struct part_list *candidates)
+{
+    for (size_t i = 0; i < placement->old_parts.count && !placement->input->tables; i++) {
+        const struct part *old = &placement->old_parts.items[i];
+        const struct part *replacement =
+            placement_is_lost(placement, old->entry.info.address) ? NULL : find_replacement(candidates, old);
+        for (size_t j = 0; replacement && j < candidates->count; j++) {
+            struct part *part = &candidates->items[j], renamed = *part;
+            if (part->dict.seed == replacement->dict.seed && is_restore_of(part, old) &&
+                rename_part(&renamed, old->base_name) && check_copy(placement, &renamed))
+                *part = renamed;
+        }
+        if (replacement) { /* The index has the temporary names. Searches work without one. */
+            free(candidates->index);
+            candidates->index = NULL;
+        }
+    }
+}
+
 /* ---- unused blocks ---- */
 
 /** Sets *is_available if the block at `offset` is zero, or has come into use since the part's header was read. `buffer`
@@ -376,6 +436,7 @@ enum mcomp_status survivors_find(const struct placement *placement, struct part_
     struct part_list candidates = {0};
     *survivors = (struct part_list){0};
     enum mcomp_status status = find_candidates(placement, &candidates, err);
+    name_restored_structures(placement, &candidates);
     part_list_set_keys(&candidates, &placement->old_parts);
     if (candidates.count > 1)
         qsort(candidates.items, candidates.count, sizeof *candidates.items, compare_widths);
