@@ -4,6 +4,7 @@
 import contextlib
 import copy
 import gc
+import importlib
 import io
 import os
 import pickle
@@ -21,6 +22,7 @@ from lib.grid import Port
 from .support import TOP, GridCase, mcomp
 
 Embedding, EmbeddingCollection = mcomp.torch.Embedding, mcomp.torch.EmbeddingCollection
+replace_rows = importlib.import_module("mcomp._tables.replacing").replace_rows
 IDS = torch.tensor([1, 2])
 
 
@@ -103,7 +105,7 @@ class Modules(GridCase):
         dropped.drop()
         self.assertRaises(mcomp.NotFound, optimizer.step)
         self.assertRaises(mcomp.NotFound, module, module.prefetch({"dropped": IDS + 5}))
-        self.grid.table(dropped.name, 4, optimizer=dropped.optimizer, scale=0)
+        replace_rows(dropped, [])  # like a restore, this gives the handle a table again
         for _ in range(2):
             optimizer.step()
         assert_array_equal(kept[IDS], -1)

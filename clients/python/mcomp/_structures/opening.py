@@ -159,6 +159,9 @@ class Opener:
             part_id, options = yield from self._plan_first(first)
         if self.structure.must_exist and not part_id:
             raise NotFound(f"there is no table {self.structure.name}")
+        if not part_id and (seed := self.structure.choose_id()):
+            with contextlib.suppress(NotFound):  # another program has just created the part, with its own id
+                return (yield from self._send(first, toggle_id(seed, first), options))
         return (yield from self._send(first, part_id, options))
 
     def _plan_first(self, first: RegionInfo) -> Steps[tuple[int, dict[str, Any]]]:

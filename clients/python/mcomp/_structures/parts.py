@@ -248,6 +248,10 @@ class Structure:
                 return opened
             retries = yield from retries.pause(f"other programs keep moving, resizing or dropping {self.region}")
 
+    def choose_id(self) -> int:
+        """Returns the id for a new structure, or 0 to let the node choose one."""
+        return 0
+
     def build_open(self, fields: dict[str, Any]) -> dict[str, Any]:
         """Returns the fields to send in an OpenPart, given those for a dictionary, queue or log."""
         return fields

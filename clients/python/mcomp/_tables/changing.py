@@ -217,6 +217,7 @@ class Change:
         table, retries = self.table, NO_RETRIES
         while True:
             layout = table.layout or (yield from table.get_layout())
+            table.check_change(layout)
             if self.operation == OPTIMIZE:
                 table.activity.stepped_table_id = get_table_id(layout)
             groups = list(route(layout, table.grid.config.segment_size, self.ids, left, True))

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import zlib
 from collections.abc import Iterable
 from typing import Any
 
@@ -50,6 +51,7 @@ class TableParts(Structure):
         self.must_exist, self.expected = "width" not in fields, fields
         self.description = Description() if self.must_exist else add_defaults(self.name, fields)
         self.tracks_idle = self.description.track_idle
+        self.table_id = self.created_ns = 0  # of the table that this handle may change
         self.new_share = 1.0  # of the rows in recent steps, which limits how many a node takes at once
 
     @property
@@ -70,8 +72,34 @@ class TableParts(Structure):
 
     def open(self) -> Steps[None]:
         """Opens or creates the table."""
-        yield from self.get_layout()
+        self._adopt((yield from self.get_layout()))
         self.must_exist = True
+
+    def _adopt(self, layout: Layout) -> None:
+        self.table_id, self.created_ns = get_table_id(layout), layout.parts[0].info.created_ns
+
+    def _hash_name(self) -> int:
+        return zlib.crc32(names.stored_name(self.region).encode())
+
+    def choose_id(self) -> int:
+        """The low half of the id records the name under which the table is created. A restored table is created under
+        a temporary name, so that tells the two apart."""
+        return int.from_bytes(os.urandom(4)) << 32 | self._hash_name()
+
+    def check_change(self, layout: Layout) -> None:
+        """Raises NotFound if the handle's table was dropped, and a program has created another. Follows a restored
+        table, and an earlier one that a restore of the whole grid has brought back."""
+        table_id = get_table_id(layout)
+        if table_id == self.table_id:
+            return
+        if table_id & 0xFFFFFFFF == self._hash_name() and layout.parts[0].info.created_ns > self.created_ns:
+            self.unshare_layout()
+            self.layout = None  # a restore may replace that table
+            raise NotFound(
+                f"the table {self.name} was dropped, and another was created with its name: to change that one, open "
+                "it with grid.table()"
+            )
+        self._adopt(layout)
 
     def drop(self) -> Steps[None]:
         self.unshare_layout()

@@ -207,7 +207,8 @@ class Table(_TableBase):
         return int(self._run(self._parts.read_state(), timeout).entries)
 
     def drop(self, *, timeout: Duration | None = None) -> None:
-        """Delete the table. Its handles then raise :class:`NotFound`, until the name has a table with the same options."""
+        """Delete the table. Its handles then raise :class:`NotFound`, until it is restored. If a program creates another
+        table with the same name and options, they read that one, but still refuse to change it."""
         self._run(self._parts.drop(), timeout)
 
     def __getitem__(self, ids: Any) -> Array:
