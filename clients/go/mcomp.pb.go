@@ -28,7 +28,7 @@ type pbStatus int32
 const (
 	pbStatus_STATUS_UNSPECIFIED         pbStatus = 0  // never sent
 	pbStatus_STATUS_OK                  pbStatus = 1  // done
-	pbStatus_STATUS_CANCELLED           pbStatus = 2  // not sent by this version
+	pbStatus_STATUS_CANCELLED           pbStatus = 2  // only in RestoreResult
 	pbStatus_STATUS_UNKNOWN             pbStatus = 3  // not sent by this version
 	pbStatus_STATUS_INVALID_ARGUMENT    pbStatus = 4  // the request can never succeed as it is; nothing was done
 	pbStatus_STATUS_DEADLINE_EXCEEDED   pbStatus = 5  // timeout_ms had passed before the node began; nothing was done
@@ -4723,6 +4723,7 @@ type pbRestoreSpec struct {
 	WeightType       pbTableFormat_WeightType `protobuf:"varint,4,opt,name=weight_type,json=weightType,proto3,enum=mcomp.v1.TableFormat_WeightType" json:"weight_type,omitempty"` // if set, the targets get this type and no optimizer
 	Renames          bool                     `protobuf:"varint,5,opt,name=renames,proto3" json:"renames,omitempty"`                                                              // without `snapshot`: the sources are tables of the running grid, which give up their names
 	RequestTimeoutMs uint32                   `protobuf:"varint,6,opt,name=request_timeout_ms,json=requestTimeoutMs,proto3" json:"request_timeout_ms,omitempty"`                  // for each request that the job makes, at most 10 minutes; 0 = 10 s
+	OnlyNew          bool                     `protobuf:"varint,7,opt,name=only_new,json=onlyNew,proto3" json:"only_new,omitempty"`                                               // with `renames`: a target that exists stays, and the job fails with ALREADY_EXISTS
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -4799,6 +4800,13 @@ func (x *pbRestoreSpec) GetRequestTimeoutMs() uint32 {
 	return 0
 }
 
+func (x *pbRestoreSpec) GetOnlyNew() bool {
+	if x != nil {
+		return x.OnlyNew
+	}
+	return false
+}
+
 type pbRestoreTable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
@@ -4855,7 +4863,7 @@ type pbRestoreResult struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Job                uint64                 `protobuf:"fixed64,1,opt,name=job,proto3" json:"job,omitempty"`
 	Done               bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`                                                          // the other fields are set
-	Status             pbStatus               `protobuf:"varint,3,opt,name=status,proto3,enum=mcomp.v1.Status" json:"status,omitempty"`                                 // the job's outcome
+	Status             pbStatus               `protobuf:"varint,3,opt,name=status,proto3,enum=mcomp.v1.Status" json:"status,omitempty"`                                 // the job's outcome. CANCELLED: the node stopped before the job changed anything, so prepare it again
 	Message            string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                                                     // describes its error, or is a warning
 	Changed            bool                   `protobuf:"varint,5,opt,name=changed,proto3" json:"changed,omitempty"`                                                    // the job may have changed data, even if it has failed
 	File               string                 `protobuf:"bytes,6,opt,name=file,proto3" json:"file,omitempty"`                                                           // the snapshot's name
@@ -15365,7 +15373,7 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"L\n" +
 	"\aRestore\x12/\n" +
 	"\aprepare\x18\x01 \x01(\v2\x15.mcomp.v1.RestoreSpecR\aprepare\x12\x10\n" +
-	"\x03run\x18\x02 \x01(\x06R\x03run\"\x83\x02\n" +
+	"\x03run\x18\x02 \x01(\x06R\x03run\"\x9e\x02\n" +
 	"\vRestoreSpec\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x06tables\x18\x02 \x03(\v2\x16.mcomp.v1.RestoreTableR\x06tables\x12\x1d\n" +
@@ -15374,7 +15382,8 @@ const file_mcomp_mcomp_proto_rawDesc = "" +
 	"\vweight_type\x18\x04 \x01(\x0e2 .mcomp.v1.TableFormat.WeightTypeR\n" +
 	"weightType\x12\x18\n" +
 	"\arenames\x18\x05 \x01(\bR\arenames\x12,\n" +
-	"\x12request_timeout_ms\x18\x06 \x01(\rR\x10requestTimeoutMs\">\n" +
+	"\x12request_timeout_ms\x18\x06 \x01(\rR\x10requestTimeoutMs\x12\x19\n" +
+	"\bonly_new\x18\a \x01(\bR\aonlyNew\">\n" +
 	"\fRestoreTable\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\"\xd1\x02\n" +

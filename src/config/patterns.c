@@ -49,6 +49,18 @@ bool patterns_is_restore_name(const char *region_name)
            !id[RESTORE_ID_DIGITS + strspn(id + RESTORE_ID_DIGITS, "_")];
 }
 
+static bool is_temporary_suffix(const char *text)
+{
+    const char *digits = skip_prefix(text, PATTERN_TEMPORARY_INFIX);
+    return digits && strspn(digits, DIGITS "abcdef") == PATTERN_TEMPORARY_DIGITS && !digits[PATTERN_TEMPORARY_DIGITS];
+}
+
+bool patterns_is_derived_name(const char *region_name)
+{
+    const char *suffix = strrchr(region_name, '.');
+    return suffix && is_temporary_suffix(suffix);
+}
+
 const char *patterns_strip_prefix(const char *region_name)
 {
     const char *rest = skip_numbered_prefix(region_name, "migration/");
@@ -66,7 +78,7 @@ static bool pattern_matches(const struct config_pattern *pattern, const char *na
             return false;
         name += is_escape ? 2 : 1;
     }
-    return pattern->is_prefix || !*name;
+    return pattern->is_prefix || !*name || is_temporary_suffix(name);
 }
 
 /** Like pattern_matches(), but ignores what the encoding of a name has added: a first letter, and everything from the

@@ -15,6 +15,13 @@ const char *patterns_strip_prefix(const char *region_name);
  *  "dict/restoring-00c0ffee00c0ffee", which may be padded with underscores. They may hold any user's data. */
 bool patterns_is_restore_name(const char *region_name);
 
+#define PATTERN_TEMPORARY_INFIX ".mcomp-tmp-"
+#define PATTERN_TEMPORARY_DIGITS 8u
+
+/** Returns true if the name ends with that infix and that many hexadecimal digits. A user fills such a table before it
+ *  gets its real name. A pattern that matches what precedes the infix also matches the whole name. */
+bool patterns_is_derived_name(const char *region_name);
+
 /** Returns true if a pattern matches the region. In `region_name`, a colon may also be written ".-". */
 bool patterns_match(const struct config_patterns *patterns, const char *region_name);
 

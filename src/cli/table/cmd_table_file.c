@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/crc32.h"
+#include "base/crc32c.h"
 #include "base/file_permissions.h"
 #include "base/le.h"
 #include "base/minmax.h"
@@ -82,6 +83,7 @@ struct save {
     struct output_file files[2];
     FILE *streams[2];
     uint32_t characters; /* Of the longest text id. */
+    uint32_t checksum;   /* Of the rows that have been written. */
     uint64_t rows;
     struct npy_array array;
     uint8_t header[NPY_HEADER_BYTES_MAX];
@@ -116,12 +118,13 @@ static void write_row(void *arg, struct table_id id, const float *row)
     } else {
         fwrite(id.data, 1, id.bytes, save->streams[IDS]);
     }
-    if (format->weight_type != TABLE_FLOAT16) {
-        fwrite(row, sizeof *row, format->width, save->streams[ROWS]);
-    } else {
-        bool is_finite UNUSED = table_encode(TABLE_FLOAT16, row, format->width, halves);
-        fwrite(halves, 2, format->width, save->streams[ROWS]);
-    }
+    const bool is_half = format->weight_type == TABLE_FLOAT16;
+    if (is_half)
+        (void)!table_encode(TABLE_FLOAT16, row, format->width, halves);
+    const void *data = is_half ? (const void *)halves : row;
+    const size_t bytes = format->width * (is_half ? 2 : sizeof *row);
+    fwrite(data, 1, bytes, save->streams[ROWS]);
+    save->checksum = crc32c(save->checksum, data, bytes);
     save->rows++;
 }
 
@@ -251,7 +254,7 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
         if (output_file_commit(&save->files[which], &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
     }
-    if (seed_file_write(settings->files[ROWS], save->format, &err) != MCOMP_OK)
+    if (seed_file_write(settings->files[ROWS], save->checksum, save->format, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
     return report(cli, settings->name, "saved", save->rows);
 }
@@ -502,14 +505,34 @@ static enum cli_exit pass_over_rows(const struct cli *cli, struct load *load, bo
     return CLI_DONE;
 }
 
-/** Creates a missing table under a temporary name, or directly if the user may not rename regions. */
+/** Creates a missing table under its real name. */
+static enum cli_exit create_visible_table(const struct cli *cli, struct load *load)
+{
+    struct table_staging *staging = &load->staging;
+    struct mcomp_error error;
+    table_staging_close(staging);
+    interrupt_close(&load->interrupt);
+    return table_open(staging->grid, staging->name, &load->format, &load->table, staging->timeout_ms, &error) ==
+                   MCOMP_OK
+               ? pass_over_rows(cli, load, false)
+               : cli_fail(cli, &error, false);
+}
+
+/** Fills a missing table under a temporary name, and renames it. If the user's rights or the servers' version do not
+ *  allow that, fills it under its real name. */
 static enum cli_exit create_table(const struct cli *cli, struct load *load, struct mcomp *grid, const char *name)
 {
+    const struct mapped_array *rows = &load->inputs[ROWS];
+    const uint64_t bytes = rows->array.shape[0] * rows->array.shape[1] * rows->item_bytes;
     struct mcomp_error error;
     struct err err;
-    if (seed_file_read(load->rows_path, &load->format, &err) != MCOMP_OK ||
+    bool is_stale;
+    if (seed_file_read(load->rows_path, rows->data, bytes, &load->format, &is_stale, &err) != MCOMP_OK ||
         interrupt_open(&load->interrupt, &err) != MCOMP_OK)
         return cli_fail_err(cli, &err);
+    if (is_stale)
+        cli_message(cli, "warning: %s.json was saved with other rows, so the table does not get its seed and scale",
+                    OUTPUT_ESCAPED(load->rows_path));
     load->staging = (struct table_staging){.grid = grid,
                                            .timeout_ms = cli_timeout_ms(cli),
                                            .name = name,
@@ -519,10 +542,17 @@ static enum cli_exit create_table(const struct cli *cli, struct load *load, stru
     enum mcomp_status status = table_staging_open(&load->staging, &load->format, 0, &error);
     if (status == MCOMP_PERMISSION_DENIED) {
         table_staging_close(&load->staging);
-        interrupt_close(&load->interrupt);
-        status = table_open(grid, name, &load->format, &load->table, cli_timeout_ms(cli), &error);
+        load->staging.owner = TEMPORARY_OF_NAMED_USER;
+        status = table_staging_open(&load->staging, &load->format, 0, &error);
     }
-    return status == MCOMP_OK ? CLI_DONE : cli_fail(cli, &error, false);
+    if (status != MCOMP_OK)
+        return status == MCOMP_PERMISSION_DENIED ? create_visible_table(cli, load) : cli_fail(cli, &error, false);
+    const enum cli_exit code = pass_over_rows(cli, load, false);
+    if (code != CLI_DONE || table_staging_commit(&load->staging, false, &error) == MCOMP_OK)
+        return code;
+    if (error.status == MCOMP_ALREADY_EXISTS)
+        return cli_quit(cli, CLI_FAILED, "a program has just created the table, so nothing was loaded: try again");
+    return error.status == MCOMP_UNIMPLEMENTED ? create_visible_table(cli, load) : cli_fail(cli, &error, false);
 }
 
 static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const char *name, struct load *load)
@@ -544,14 +574,8 @@ static enum cli_exit load_table(const struct cli *cli, struct mcomp *grid, const
     if (!load->ids || !load->id_bytes || !load->rows)
         return cli_quit(cli, CLI_FAILED, "out of memory");
     enum cli_exit code = pass_over_rows(cli, load, true);
-    if (code == CLI_DONE && !load->table)
-        code = create_table(cli, load, grid, name);
     if (code == CLI_DONE)
-        code = pass_over_rows(cli, load, false);
-    if (code == CLI_DONE && load->staging.table && table_staging_commit(&load->staging, false, &error) != MCOMP_OK)
-        code = error.status == MCOMP_ALREADY_EXISTS
-                   ? cli_quit(cli, CLI_FAILED, "a program has just created the table, so nothing was loaded: try again")
-                   : cli_fail(cli, &error, false);
+        code = load->table ? pass_over_rows(cli, load, false) : create_table(cli, load, grid, name);
     return code == CLI_DONE ? report(cli, name, "loaded", load->inputs[IDS].array.shape[0]) : code;
 }
 
@@ -587,7 +611,7 @@ const struct command command_table_load = {
     .summary = "set a table's weights from .npy files",
     .description = "Set the weights of the ids in the file IDS to the rows in ROWS. Other rows, and\n"
                    "the optimizer's state, stay. A missing table is created without an optimizer,\n"
-                   "and with the seed and scale in ROWS.json, if 'table save' has written that.",
+                   "and with the seed and scale in ROWS.json, if 'table save' wrote both files.",
     .examples = "  mcomp table load users ids.npy rows.npy",
     .operands = ARG_TABLE(operands),
     .settings_bytes = sizeof(struct settings),

@@ -6,11 +6,15 @@
 
 #include "core/structures/table.h"
 
-/** Writes the file, unless `rows_path` is a device or descriptor. Errors: those of output_file_write_text(). */
-MUST_CHECK enum mcomp_status seed_file_write(const char *rows_path, const struct table_format *format, struct err *err);
+/** Writes the file, unless `rows_path` is a device or descriptor. `checksum` is the CRC-32C of the rows, without their
+ *  file's header. Errors: those of output_file_write_text(). */
+MUST_CHECK enum mcomp_status seed_file_write(const char *rows_path, uint32_t checksum,
+                                             const struct table_format *format, struct err *err);
 
-/** Sets the format's seed, scale and track_idle. Leaves them alone if there is no such file, if it has other contents,
- *  or if it belongs to rows of another width. Errors: INVALID_ARGUMENT if it is damaged. */
-MUST_CHECK enum mcomp_status seed_file_read(const char *rows_path, struct table_format *format, struct err *err);
+/** Sets the format's seed, scale and track_idle. Leaves them alone if there is no such file, or if it has other
+ *  contents. If it was written for other rows than these, only sets *is_stale.
+ *  Errors: INVALID_ARGUMENT if it is damaged. */
+MUST_CHECK enum mcomp_status seed_file_read(const char *rows_path, const void *rows, size_t bytes,
+                                            struct table_format *format, bool *is_stale, struct err *err);
 
 #endif

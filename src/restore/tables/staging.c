@@ -1,19 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "restore/tables/staging.h"
 
-#include <stdlib.h>
-#include <sys/random.h>
+#include <stdio.h>
 
 #include "base/name.h"
 #include "client/call.h"
 #include "client/regions/remote.h"
-#include "config/patterns.h"
-#include "core/structures/siphash.h"
-
-/* The id in a temporary name is an owner, followed by these random digits. For a command, the owner is a hash of the
- * real name. So it finds what an earlier command has left, but two commands never fill the same table. */
-#define RANDOM_BITS 24u
-#define NODE_OWNER 0u
 
 static struct region_call make_call(const struct table_staging *staging, struct mcomp_error *error)
 {
@@ -34,89 +26,37 @@ enum mcomp_status table_encode_name(const char *name, char region[MCOMP_REGION_N
                : err_set(err, MCOMP_INVALID_ARGUMENT, "that is not a name for a table: " NAME_RULE_TEXT);
 }
 
-/* ---- temporary names ---- */
+/* ---- filling ---- */
 
-static bool has_owner(const char *region, uint64_t owner)
+static enum mcomp_status choose_names(struct table_staging *staging, struct mcomp_error *error)
 {
-    return patterns_is_restore_name(region) && strtoull(strrchr(region, '-') + 1, NULL, 16) >> RANDOM_BITS == owner;
-}
-
-bool table_staging_is_nodes_region(const char *region)
-{
-    return has_owner(region, NODE_OWNER);
-}
-
-static enum mcomp_status drop_table(const struct region_call *call, const char *region)
-{
-    const enum mcomp_status status = region_drop_remotely(call, region, REGION_DROP_TABLE);
-    return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-}
-
-static enum mcomp_status drop_leftovers(const struct region_call *call, uint64_t owner)
-{
-    char base_name[MCOMP_REGION_NAME_BYTES];
-    struct region_directory directory;
-    enum mcomp_status status = region_load_directory(call, &directory);
-    if (status != MCOMP_OK)
-        return status == MCOMP_NOT_FOUND ? MCOMP_OK : status;
-    for (size_t i = 0; i < directory.count && status == MCOMP_OK; i++) {
-        const struct mcomp_region_info *info = &directory.entries[i].info;
-        if (!has_owner(info->name, owner))
-            continue;
-        if (directory.entries[i].state == REGION_DROPPED)
-            status = region_remote_drop(call, info, info->bytes, REGION_DROP_ANY);
-        else if (!region_part_number(info, base_name) || !region_find(&directory, base_name))
-            status = drop_table(call, info->name);
-    }
-    region_directory_free(&directory);
-    return status;
-}
-
-enum mcomp_status table_staging_drop_nodes_regions(const struct region_call *call)
-{
-    return drop_leftovers(call, NODE_OWNER);
-}
-
-/** Chooses the names, and drops the leftovers of earlier attempts. */
-static enum mcomp_status prepare_names(struct table_staging *staging, struct mcomp_error *error)
-{
-    const struct region_call call = make_call(staging, error);
-    uint32_t random = 0;
     struct err err;
     if (table_encode_name(staging->name, staging->target, &err) != MCOMP_OK)
         return set_error(error, &err);
-    const size_t length = strlen(staging->target);
-    const uint64_t owner =
-        staging->is_on_node ? NODE_OWNER : siphash_1_3(0, 0, staging->target, length) & UINT64_MAX >> RANDOM_BITS;
-    (void)!getrandom(&random, sizeof random, 0);
-    const uint64_t id = owner << RANDOM_BITS | random >> (32 - RANDOM_BITS);
-    region_format_temporary_name(staging->temporary, REGION_DICT_PREFIX, "restoring", id);
-    region_format_temporary_name(staging->retired, REGION_DICT_PREFIX, "replaced", id);
-    /* A long name leaves no space for the numbers of many parts, so the temporary table must not get more either. */
-    if (length > strlen(REGION_DICT_PREFIX) + MCOMP_DICT_SPREAD_NAME_MAX) {
-        for (size_t at = strlen(staging->temporary); at < length; at++)
-            staging->temporary[at] = '_';
-        staging->temporary[length] = 0;
-    }
-    return drop_leftovers(&call, owner);
+    temporary_choose_names(staging->owner, staging->name, staging->target, staging->temporary, staging->retired);
+    return MCOMP_OK;
 }
-
-/* ---- filling ---- */
 
 enum mcomp_status table_staging_open(struct table_staging *staging, const struct table_format *format, uint64_t bytes,
                                      struct mcomp_error *error)
 {
-    const enum mcomp_status status = prepare_names(staging, error);
-    staging->owns_temporary = status == MCOMP_OK;
-    return status != MCOMP_OK ? status
-                              : table_create(staging->grid, staging->temporary + strlen(REGION_DICT_PREFIX), format,
-                                             bytes, &staging->table, staging->timeout_ms, error);
+    const char *name = staging->temporary + strlen(REGION_DICT_PREFIX);
+    const bool is_on_node = staging->owner == TEMPORARY_OF_NODE;
+    struct mcomp_lock *lock = NULL;
+    if (choose_names(staging, error) != MCOMP_OK)
+        return error->status;
+    temporary_drop_abandoned(staging->grid, is_on_node, staging->timeout_ms);
+    if (!is_on_node && mcomp_lock_take_named(staging->grid, name, NULL, &lock, staging->timeout_ms, error) != MCOMP_OK)
+        return error->status;
+    staging->lock = lock;
+    staging->owns_temporary = true;
+    return table_create(staging->grid, name, format, bytes, &staging->table, staging->timeout_ms, error);
 }
 
 enum mcomp_status table_staging_adopt(struct table_staging *staging, const char *source, struct mcomp_error *error)
 {
     struct err err;
-    const enum mcomp_status status = prepare_names(staging, error);
+    const enum mcomp_status status = choose_names(staging, error);
     if (status != MCOMP_OK)
         return status;
     if (table_encode_name(source, staging->temporary, &err) != MCOMP_OK)
@@ -140,9 +80,11 @@ enum mcomp_status table_staging_write(struct table_staging *staging, enum table_
     enum mcomp_status status = run_check(staging, NULL, error);
     if (status == MCOMP_OK)
         status = table_write(staging->table, operation, ids, count, rows, staging->timeout_ms, error);
-    return status != MCOMP_NOT_FOUND ? status
-                                     : error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
-                                                 "the temporary table was dropped, perhaps by another restore or load");
+    return status != MCOMP_NOT_FOUND
+               ? status
+               : error_set(
+                     error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
+                     "the temporary table was dropped, as after this program had stalled or lost its connection: try again");
 }
 
 /* ---- switching ---- */
@@ -166,6 +108,13 @@ enum mcomp_status table_staging_check_target(const struct table_staging *staging
 }
 
 /** Implements region_replacement.approve. */
+static enum mcomp_status approve_creation(void *staging, const struct region_directory *directory,
+                                          struct mcomp_error *error)
+{
+    return run_check(staging, directory, error);
+}
+
+/** Implements region_replacement.approve. */
 static enum mcomp_status approve_switch(void *arg, const struct region_directory *directory, struct mcomp_error *error)
 {
     const struct table_staging *staging = arg;
@@ -173,14 +122,59 @@ static enum mcomp_status approve_switch(void *arg, const struct region_directory
     return status == MCOMP_OK ? table_staging_check_target(staging, &staging->table->format, error) : status;
 }
 
+/** The state of the job with which the directory's node renames a table. */
+struct rename_job {
+    uint64_t id;
+    bool is_done, has_changed;
+    struct err outcome;
+};
+
+static bool take_job_state(const struct query *query, const Mcomp__V1__Response *response)
+{
+    struct rename_job *job = query->arg;
+    const Mcomp__V1__RestoreResult *result = response->restore;
+    *job = (struct rename_job){.id = result->job, .is_done = result->done, .has_changed = result->changed};
+    if (result->done && result->status > MCOMP__V1__STATUS__STATUS_OK)
+        (void)err_set(&job->outcome, (enum mcomp_status)(result->status - 1), "%s", result->message);
+    return result->job && (!result->done || result->status >= MCOMP__V1__STATUS__STATUS_OK);
+}
+
+static enum mcomp_status commit_on_node(struct table_staging *staging, bool may_replace, struct mcomp_error *error)
+{
+    Mcomp__V1__RestoreTable table = MCOMP__V1__RESTORE_TABLE__INIT, *tables[] = {&table};
+    Mcomp__V1__RestoreSpec spec = MCOMP__V1__RESTORE_SPEC__INIT;
+    Mcomp__V1__Restore request = MCOMP__V1__RESTORE__INIT;
+    struct rename_job job = {0};
+    table.source = staging->temporary + strlen(REGION_DICT_PREFIX);
+    table.target = (char *)staging->name;
+    spec.n_tables = 1;
+    spec.tables = tables;
+    spec.renames = true;
+    spec.only_new = !may_replace;
+    spec.request_timeout_ms = staging->timeout_ms;
+    while (!job.is_done) {
+        request.prepare = job.id ? NULL : &spec;
+        request.run = job.id;
+        staging->is_in_doubt = job.id != 0;
+        if (call_node(staging->grid, WIRE_OP_RESTORE, mcomp_nodes(staging->grid) - 1, &request, take_job_state, &job,
+                      staging->timeout_ms, error) != MCOMP_OK)
+            return error->status;
+    }
+    staging->owns_temporary = job.outcome.code != MCOMP_OK;
+    staging->is_in_doubt = job.outcome.code != MCOMP_OK && job.has_changed;
+    return job.outcome.code == MCOMP_OK ? MCOMP_OK : set_error(error, &job.outcome);
+}
+
 enum mcomp_status table_staging_commit(struct table_staging *staging, bool may_replace, struct mcomp_error *error)
 {
+    if (staging->owner == TEMPORARY_OF_NAMED_USER)
+        return commit_on_node(staging, may_replace, error);
     const struct region_call call = make_call(staging, error);
     struct region_replacement replacement = {.name = staging->target,
                                              .replacement = staging->temporary,
                                              .retired = staging->retired,
                                              .mode = may_replace ? REGION_DROP_OLD : REGION_REFUSE_OLD,
-                                             .approve = may_replace ? approve_switch : NULL,
+                                             .approve = may_replace ? approve_switch : approve_creation,
                                              .arg = staging};
     struct mcomp_table *table = NULL;
     const enum mcomp_status status = region_replace(&call, &replacement);
@@ -201,7 +195,12 @@ void table_staging_close(struct table_staging *staging)
     const struct region_call call = make_call(staging, &ignored);
     mcomp_table_close(staging->table);
     if (staging->owns_temporary)
-        (void)drop_table(&call, staging->temporary);
+        (void)!region_drop_remotely(&call, staging->temporary, REGION_DROP_TABLE);
+    mcomp_lock_release(staging->lock);
+    if (staging->lock)
+        (void)!mcomp_region_drop(staging->grid, staging->temporary + strlen(REGION_DICT_PREFIX), staging->timeout_ms,
+                                 &ignored);
+    staging->lock = NULL;
     staging->table = NULL;
     staging->owns_temporary = false;
 }

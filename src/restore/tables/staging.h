@@ -7,13 +7,15 @@
 
 #include "client/regions/replace.h"
 #include "client/table/table.h"
+#include "mcomp_lock.h"
+#include "restore/tables/temporary.h"
 
 struct table_staging {
     /* Set by the caller, which zeroes the other fields. Pointers are borrowed. */
     struct mcomp *grid; /* Must not protect structures. */
     uint32_t timeout_ms;
     const char *name; /* The real name, as the user wrote it. */
-    bool is_on_node;  /* The directory's node stages the table, and drops the leftovers of an interruption. */
+    enum temporary_owner owner;
     /** Optional. Called before each write, and with the directory before each attempt to switch. An error stops the
      *  work. */
     enum mcomp_status (*check)(void *arg, const struct table_staging *staging, const struct region_directory *directory,
@@ -21,6 +23,7 @@ struct table_staging {
     void *arg;
 
     struct mcomp_table *table; /* The temporary table. */
+    struct mcomp_lock *lock;   /* Keeps the node from dropping it. NULL on the node itself. */
     char target[MCOMP_REGION_NAME_BYTES], temporary[MCOMP_REGION_NAME_BYTES], retired[MCOMP_REGION_NAME_BYTES];
     bool owns_temporary; /* table_staging_close() drops the temporary table. */
     bool is_in_doubt;    /* The commit has failed, but the table may have been switched. */
@@ -34,9 +37,9 @@ MUST_CHECK enum mcomp_status table_encode_name(const char *name, char region[MCO
 MUST_CHECK enum mcomp_status table_staging_check_target(const struct table_staging *staging,
                                                         const struct table_format *format, struct mcomp_error *error);
 
-/** Creates the temporary table with a size of `bytes`, or 0 to let it grow. First drops those that earlier attempts
- *  have left for this name. The caller calls table_staging_close() in any case.
- *  Errors: those of table_open(); PERMISSION_DENIED if the user may not rename regions. */
+/** Creates the temporary table with a size of `bytes`, or 0 to let it grow. First drops abandoned ones, which may
+ *  have the space. The caller calls table_staging_close() in any case.
+ *  Errors: those of table_open(); PERMISSION_DENIED if the user lacks the rights that `owner` stands for. */
 MUST_CHECK enum mcomp_status table_staging_open(struct table_staging *staging, const struct table_format *format,
                                                 uint64_t bytes, struct mcomp_error *error);
 
@@ -50,17 +53,12 @@ MUST_CHECK enum mcomp_status table_staging_write(struct table_staging *staging, 
                                                  struct mcomp_error *error);
 
 /** Renames the table. With `may_replace`, drops the one that had the name at the same instant, so that its handles
- *  switch to the new one. Errors: those of region_replace(), table_staging_check_target() and `check`. */
+ *  switch to the new one. Errors: those of region_replace(), table_staging_check_target() and `check`;
+ *  UNIMPLEMENTED if a user with names needs the directory's node for it, and that has version 0.9. */
 MUST_CHECK enum mcomp_status table_staging_commit(struct table_staging *staging, bool may_replace,
                                                   struct mcomp_error *error);
 
 /** Drops the temporary table, unless it was renamed. The struct may then be opened again. */
 void table_staging_close(struct table_staging *staging);
-
-/** Returns true if the region belongs to a staging with `is_on_node`. */
-bool table_staging_is_nodes_region(const char *region);
-
-/** Drops all such regions. No such staging may be open. Errors: those of the connection. */
-MUST_CHECK enum mcomp_status table_staging_drop_nodes_regions(const struct region_call *call);
 
 #endif

@@ -133,7 +133,8 @@ enum mcomp_status lock_resolve_name(struct lock_cells *cells, const struct execu
     if (region)
         return resolve_in_region(cells, node, caller->held_rights, &place, &region->info, address, err);
     bool is_missing = !*address && must_exist && cells_keep_all_names(cells);
-    bool is_reserved = !patterns_strip_prefix(place.name);
+    /* The lock of a temporary table gets a region, by which the node finds it if its owner is killed. */
+    bool is_reserved = !patterns_strip_prefix(place.name) || patterns_is_derived_name(place.name);
     if (is_missing || place.offset >= LOCK_REGION_BYTES || is_reserved)
         return refer_to_region(err);
     const struct lock_binding binding = describe_binding(

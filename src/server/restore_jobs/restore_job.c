@@ -75,7 +75,7 @@ static struct table_staging make_staging(struct job *job, const struct restore_t
     return (struct table_staging){.grid = job->grid,
                                   .timeout_ms = job->spec->timeout_ms,
                                   .name = table->target.given,
-                                  .is_on_node = true,
+                                  .owner = TEMPORARY_OF_NODE,
                                   .check = check_staging,
                                   .arg = job};
 }
@@ -106,7 +106,7 @@ static enum mcomp_status switch_table(struct job *job, const struct restore_tabl
     if (job->spec->renames) {
         status = table_staging_adopt(&staging, table->source.given, &error);
         if (status == MCOMP_OK)
-            status = table_staging_commit(&staging, true, &error);
+            status = table_staging_commit(&staging, !job->spec->only_new, &error);
         table_staging_close(&staging);
     } else if (open_table(job, table, &format, err) != MCOMP_OK) {
         return err->code;
@@ -227,8 +227,8 @@ void restore_job_run(const struct restore_context *context, const struct restore
 void restore_job_sweep(const struct restore_context *context)
 {
     struct mcomp_error ignored;
-    struct region_call call = {.timeout_ms = SWEEP_TIMEOUT_MS, .error = &ignored};
-    if (connect_to_grid(context, SWEEP_TIMEOUT_MS, &call.grid, &ignored) == MCOMP_OK)
-        (void)!table_staging_drop_nodes_regions(&call); /* The next sweep tries again. */
-    mcomp_close(call.grid);
+    struct mcomp *grid = NULL;
+    if (connect_to_grid(context, SWEEP_TIMEOUT_MS, &grid, &ignored) == MCOMP_OK)
+        temporary_drop_abandoned(grid, true, SWEEP_TIMEOUT_MS);
+    mcomp_close(grid);
 }

@@ -30,7 +30,8 @@ struct restore_outcome {
 void restore_job_run(const struct restore_context *context, const struct restore_spec *spec,
                      const struct rights *rights, struct restore_outcome *outcome);
 
-/** Drops the temporary tables that interrupted jobs have left, or that a snapshot has brought back. Blocks. */
+/** Drops the temporary tables that interrupted jobs and clients have left, or that a snapshot has brought back.
+ *  Blocks. */
 void restore_job_sweep(const struct restore_context *context);
 
 #endif

@@ -13,7 +13,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "base/time_units.h"
-#include "restore/tables/staging.h"
+#include "restore/tables/temporary.h"
 #include "server/conn/conn.h"
 #include "server/names/local_directory.h"
 #include "server/recovery/restore_gate.h"
@@ -203,7 +203,7 @@ static void start_worker(struct restore_service *service, struct job *job)
 }
 
 /** Releases the lock meanwhile, since I/O threads need it. */
-static bool has_leftovers(struct restore_service *service)
+static bool has_temporary_tables(struct restore_service *service)
 {
     const struct node *node = service->node;
     struct directory_image *image = NULL;
@@ -211,7 +211,7 @@ static bool has_leftovers(struct restore_service *service)
     pthread_mutex_unlock(&service->lock);
     if (!restore_gate_is_closed(node->gate) && directory_cache_acquire(node, true, &image) == SEGMENT_DONE) {
         for (size_t i = 0; image->damage.code == MCOMP_OK && i < image->directory.count && !found; i++)
-            found = table_staging_is_nodes_region(image->directory.entries[i].info.name);
+            found = temporary_is_region(image->directory.entries[i].info.name);
         directory_image_release(image);
     }
     pthread_mutex_lock(&service->lock);
@@ -255,7 +255,7 @@ static void *dispatcher_main(void *arg)
             continue;
         }
         sweep_ns = now_ns + SWEEP_NS;
-        if (service->worker_state == WORKER_NONE && has_leftovers(service) && !service->is_stopping)
+        if (service->worker_state == WORKER_NONE && has_temporary_tables(service) && !service->is_stopping)
             start_worker(service, NULL);
     }
     return NULL;

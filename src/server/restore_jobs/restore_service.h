@@ -3,7 +3,7 @@
  *
  *  The node assigns the id of a job, and keeps it only in memory. So a repeated request never runs a job twice, which
  *  would undo newer changes, and a client learns that a job was lost. Between jobs, the service drops the temporary
- *  tables of lost ones. */
+ *  tables whose owner is gone. */
 #ifndef SERVER_RESTORE_JOBS_RESTORE_SERVICE_H
 #define SERVER_RESTORE_JOBS_RESTORE_SERVICE_H
 

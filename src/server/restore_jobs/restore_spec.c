@@ -27,7 +27,8 @@ static enum mcomp_status check_fields(const Mcomp__V1__RestoreSpec *message, str
                           : (unsigned)message->weight_type > TABLE_BFLOAT16 ? "the type of the weights is unknown"
                           : message->renames && (message->snapshot[0] || message->weight_type)
                               ? "renames takes tables as they are: leave out the snapshot and the type"
-                              : NULL;
+                          : message->only_new && !message->renames ? "only_new needs renames"
+                                                                   : NULL;
     return problem ? err_set(err, MCOMP_INVALID_ARGUMENT, "%s", problem) : MCOMP_OK;
 }
 
@@ -91,6 +92,7 @@ enum mcomp_status restore_spec_parse(struct restore_spec **parsed, const Mcomp__
         return err_set(err, MCOMP_RESOURCE_EXHAUSTED, "the node is out of memory");
     spec->weight_type = (enum table_weight_type)message->weight_type;
     spec->renames = message->renames;
+    spec->only_new = message->only_new;
     spec->timeout_ms =
         message->request_timeout_ms ? MIN(message->request_timeout_ms, TIMEOUT_MS_MAX) : TIMEOUT_MS_DEFAULT;
     enum mcomp_status status = spec->renames ? MCOMP_OK : parse_snapshot(spec, message->snapshot, grid, rights, err);

@@ -19,7 +19,7 @@ struct table_name {
 struct restore_spec {
     char snapshot[SNAPSHOT_NAME_BYTES]; /* A label is prefixed with its user. */
     enum table_weight_type weight_type;
-    bool renames;
+    bool renames, only_new;
     uint32_t timeout_ms;
     uint32_t table_count; /* 0 for the whole grid. */
     struct restore_table {

@@ -12,9 +12,13 @@ import importlib
 import json
 import os
 import random
+import re
 import shutil
+import subprocess
+import sys
 import time
 import unittest
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -22,7 +26,7 @@ import numpy as np
 from numpy.testing import assert_array_equal
 
 from lib import case
-from lib.grid import Grid
+from lib.grid import Grid, program
 from lib.growing import SeparateGrid
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
@@ -37,6 +41,12 @@ replace_rows = importlib.import_module("mcomp._tables.replacing").replace_rows
 
 SEED = int(os.environ.get("MCOMP_TEST_SEED") or random.SystemRandom().randrange(1 << 40))
 ENTRY_COPY_NAME_AT = 1024 + 80
+NAME_HASHES = {"older": "88dc8b6a9c", "newer": "5aa043336e"}  # as in the temporary names of version 0.9
+KILLED_REPLACEMENT = """
+import os, sys, mcomp
+from mcomp._tables.replacing import replace_rows
+replace_rows(mcomp.Grid(sys.argv[1], timeout=300).table("t"), (os.kill(os.getpid(), 9) for _ in "1"))
+"""
 
 
 def take_snapshot(grid: Any, label: str | None = None) -> Any:
@@ -45,7 +55,9 @@ def take_snapshot(grid: Any, label: str | None = None) -> Any:
 
 def list_temporary_regions(grid: Any) -> list[str]:
     return [
-        one.name for one in grid.regions() if any(word in one.name for word in ("restoring-", "replaced-", ".loading-"))
+        one.name
+        for one in grid.regions()
+        if any(word in one.name for word in ("restoring-", "replaced-", ".mcomp-tmp-"))
     ]
 
 
@@ -55,7 +67,7 @@ def give_temporary_name(real: Grid, grid: Any, table: str) -> None:
     for part in (one for one in grid.regions() if one.name.startswith(name)):
         address = part.address + ENTRY_COPY_NAME_AT
         assert grid.read(address, len(part.name)) == part.name.encode()
-        temporary = "dict/restoring-00c0ffee00c0ffee" + part.name.removeprefix(name)
+        temporary = f"dict/restoring-{NAME_HASHES[table]}c0ffee" + part.name.removeprefix(name)
         real.mcomp("write", "--force", address, "--hex", temporary.encode().ljust(64, b"\0").hex())
 
 
@@ -190,6 +202,56 @@ class Restoring(SharedGrid):
         self.assert_same_rows(table, after)
         replace_rows(table, batches, state=True)
         self.assert_same_rows(table, before)
+        for name in ("2027", "é", "jobs/t"):  # no plain lock has such a name
+            replace_rows(self.grid.table(name, 1), [([7], [[1.0]])])
+            self.assertEqual(len(self.grid.table(name)), 1)
+
+    def test_the_node_drops_the_temporary_tables_of_killed_programs_only(self) -> None:
+        table, ids = self.grid.table("t", 64), np.arange(40000)
+        table[ids] = 1
+        take_snapshot(self.grid, "v1")
+
+        def kill_others() -> Iterator[Any]:
+            own = set(list_temporary_regions(self.grid))
+            command = [program("mcomp"), "-c", self.real.config, "snapshot", "restore", "--yes", "v1", "dict/t"]
+            with subprocess.Popen(command, stdout=subprocess.DEVNULL) as restore:
+                while restore.poll() is None and own == set(list_temporary_regions(self.grid)):
+                    pass
+                restore.kill()
+            self.assertEqual(len(table), len(ids))
+            package = os.path.dirname(mcomp.__path__[0])
+            done = subprocess.run(
+                [sys.executable, "-c", KILLED_REPLACEMENT, self.real.config], cwd=package, check=False
+            )
+            self.assertEqual(done.returncode, -9)
+            wait_until(lambda: own >= set(list_temporary_regions(self.grid)), what="the leftovers to be dropped")
+            yield [7], np.ones((1, 64), "f4")
+
+        replace_rows(table, kill_others())
+        self.assertEqual(len(table), 1)
+
+    def test_a_handle_changes_a_restored_table_but_not_a_new_one(self) -> None:
+        old = self.grid.table("t", 1, optimizer=mcomp.SGD(1))
+        old[[1]] = 1
+        take_snapshot(self.grid, "v1")
+        self.grid.table("t").drop()
+        new = self.grid.table("t", 1, optimizer=mcomp.SGD(1))
+        new[[1]] = 2
+        self.assertEqual(old[1][0], 2)
+        for change in (old.step, old.add_at, old.put, old.shared().step):
+            self.assertRaisesRegex(mcomp.NotFound, "another was created", change, [1], [[1]])
+        self.assertRaises(mcomp.NotFound, old.remove, [1])
+        self.assertEqual(new[1][0], 2)
+        for options in ({"tables": ["t"]}, {}):
+            self.grid.restore_snapshot("v1", **options)
+            for handle in (old, new):
+                handle.add_at([1], 1)
+            self.assertEqual(self.grid.table("t")[1][0], 3)
+
+    def test_programs_that_create_a_table_at_once_share_it(self) -> None:
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda number: self.grid.table(f"t{number // 8}", 1).add_at([1], 1), range(32)))
+        self.assertEqual([self.grid.table(f"t{number}")[1][0] for number in range(4)], [8] * 4)
 
 
 class Saving(SharedGrid):
@@ -213,6 +275,16 @@ class Saving(SharedGrid):
         done = self.real.mcomp("table", "save", "--snapshot", "v1", "missing", *files, check=False)
         self.assertEqual((done.returncode, glob.glob(self.real.path("*.npy*"))), (1, []), done.stderr)
 
+    def test_other_rows_do_not_get_the_seed_of_saved_ones(self) -> None:
+        files = self.real.path("ids.npy"), self.real.path("other.npy")
+        self.grid.table("t", 2, scale=1)[[1]] = 1
+        self.real.mcomp("table", "save", "t", *files)
+        np.save(files[1], np.full((1, 2), 2, "f4"))
+        self.assertIn(b"saved with other rows", self.real.mcomp("table", "load", "copy", *files).stderr)
+        assert_array_equal(self.grid.table("copy")[[1, 2]], [[2, 2], [0, 0]])
+        for file in glob.glob(self.real.path("*.npy*")):
+            os.remove(file)
+
     def test_a_local_file_does_not_hide_a_label(self) -> None:
         self.grid.table("t", 1)
         shutil.copy(
@@ -229,7 +301,7 @@ class Rights(unittest.TestCase):
         users = {
             "shop": 'names = "shop:*"  read_names = "bank:*"  snapshots = true  quota = "6MiB"',
             "bank": 'names = "bank:*"  snapshots = true  quota = "all"',
-            "clerk": 'names = "shop:*"  quota = "all"',
+            "clerk": 'names = "shop:*, prices"  quota = "all"',
         }
         real = self.enterContext(NamesGrid(users, nodes=2, snapd=True))
 
@@ -263,6 +335,22 @@ class Rights(unittest.TestCase):
                 shop.restore_snapshot("v1", tables={"shop:items": f"shop:copy{number}"})
         replace_rows(accounts, [([7], np.ones((1, 64), "f4"))])
         self.assertEqual((len(accounts), list_temporary_regions(root)), (1, []))
+
+        files, ids = (real.path("ids.npy"), real.path("rows.npy")), np.arange(20000)
+        np.save(files[0], ids)
+        np.save(files[1], np.ones((len(ids), 4), "f4"))
+        for name in ("prices", "shop:" + "n" * 52, "shop:a long name, " * 9):
+            with ThreadPoolExecutor() as pool:
+                done = pool.submit(real.mcomp_as, "clerk", "table", "load", name, *files)
+                while not done.done():
+                    with contextlib.suppress(mcomp.NotFound):
+                        self.assertEqual(len(clerk.table(name)), len(ids))
+                done.result()
+            table = clerk.table(name)
+            self.assertEqual(len(table), len(ids))
+            replace_rows(table, [([7], np.ones((1, 4), "f4"))])
+            self.assertEqual((len(table), list_temporary_regions(root)), (1, []))
+            table.drop()
 
 
 class Faults(unittest.TestCase):
@@ -307,25 +395,33 @@ class Faults(unittest.TestCase):
         print(f"MCOMP_TEST_SEED={SEED}: {dict(outcomes)}")
 
     def test_recovery_keeps_the_newer_rows_of_a_restored_table(self) -> None:
-        real = self.enterContext(Grid(nodes=2, segment_size="16MiB", snapd=True))
+        real = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
         ids = np.arange(8000)
         with mcomp.Grid(real.config, timeout=PATIENCE_S) as grid:
-            tables = [grid.table(name, 64) for name in ("restored", "older")]
+            tables = [grid.table(name, 64) for name in ("restored", "older", "newer")]
             for table in tables:
                 table[ids] = 1
             grid.restore_snapshot(take_snapshot(grid), tables=[table.name for table in tables])
             give_temporary_name(real, grid, "older")
-            take_snapshot(grid)
+            grid.restore_snapshot(take_snapshot(grid), tables=["newer"])
+            give_temporary_name(real, grid, "newer")
             for table in tables:
                 table[ids] = 2
         lose_memory(real, 1)
         real.restart(1)
         real.start_snapd(1)
-        wait_until(lambda: real.mcomp("recover", "snapshot", "--yes", check=False).returncode == 0, what="the recovery")
+        runs: list[Any] = []
+
+        def recover() -> bool:
+            runs.append(real.mcomp("recover", "snapshot", "--yes", check=False))
+            return runs[-1].returncode == 0
+
+        wait_until(recover, what="the recovery")
+        self.assertEqual(re.findall(rb"(\S+) was replaced after", runs[-1].stdout + runs[-1].stderr), [b"dict/newer"])
         with mcomp.Grid(real.config, timeout=PATIENCE_S) as grid:
             self.assertEqual(list_temporary_regions(grid), [])
-            for table in tables:
-                self.assertEqual(np.unique(grid.table(table.name)[ids]).tolist(), [1, 2])
+            for table, lost_value in zip(tables, (1, 1, 0)):
+                self.assertEqual(np.unique(grid.table(table.name)[ids]).tolist(), [lost_value, 2])
 
     def test_the_node_fetches_a_snapshot_that_it_lacks(self) -> None:
         real = self.enterContext(

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import time
 from collections.abc import Iterable
 
 from .._base import names
@@ -15,18 +14,25 @@ from ..errors import Error
 from .parts import SPREAD_NAME_MAX, TableParts
 from .table import Batch, Table
 
-INFIX, RANDOM_BYTES = ".loading-", 3
-LEFTOVER_NS = 3600 * 10**9  # an older temporary table belongs to a program that was killed
+INFIX, RANDOM_BYTES = ".mcomp-tmp-", 4  # the node drops a table with such a name unless the lock of that name is held
 
 
-def _choose_prefix(name: str) -> str:
-    """Returns the start of a temporary name. It begins like the real one, so that the same patterns match it, and it
-    allows as many parts."""
-    added = len(INFIX) + 2 * RANDOM_BYTES
-    is_long = (
-        names.is_plain("dict/" + name) and len(names.encode("dict/" + name)) - len("dict/") + added > SPREAD_NAME_MAX
-    )
-    return (name[:-added] if is_long else name) + INFIX
+def _is_valid_stem(region: str, length_max: int) -> bool:
+    """Returns true if a temporary name may begin like this region's. Its lock must not be named like a structure."""
+    has_prefix = names.split(region.removeprefix("dict/"))[0]
+    return names.is_plain(region) and len(names.stored_name(region)) <= length_max and not has_prefix
+
+
+def _choose_name(name: str) -> str:
+    """Returns a temporary name. It begins like the real one, so that the same patterns match it, and it allows as many
+    parts."""
+    suffix, stem = INFIX + os.urandom(RANDOM_BYTES).hex(), "dict/" + name
+    limit = max(len(names.stored_name(stem)), len("dict/") + SPREAD_NAME_MAX) - len(suffix)
+    if not _is_valid_stem(stem, limit):
+        while not _is_valid_stem(stem, limit - 1):
+            stem = stem[:-1]
+        stem += "_" * (limit - len(names.stored_name(stem)))  # so that it is not mistaken for a whole name
+    return stem.removeprefix("dict/") + suffix
 
 
 def replace_rows(
@@ -34,20 +40,19 @@ def replace_rows(
 ) -> None:
     """Like Table.load(), but fills a temporary table, which then takes over the name. Open handles follow it. After an
     error, the table has either all its old rows or only the new ones."""
-    grid, prefix = table._parts.grid, _choose_prefix(table.name)
-    for info in grid.regions(timeout=timeout):
-        if info.name.startswith("dict/" + prefix) and time.time_ns() - info.created_ns > LEFTOVER_NS:
-            with contextlib.suppress(Error):
-                grid.drop_region(info.name, timeout=timeout)
-    name = prefix + os.urandom(RANDOM_BYTES).hex()
+    grid, name = table._parts.grid, _choose_name(table.name)
     parts = TableParts(grid, name, table._parts.description._asdict(), None, None)
     try:
-        grid._steps(parts.open(), timeout)
-        Table(parts, None).load(batches, state=state, timeout=timeout)
-        spec = {"renames": True, "tables": [{"source": name, "target": table.name}]}
-        grid._steps(run_job(grid._options, spec, grid._options.resolve_timeout(timeout)), timeout)
+        with grid.lock(name, timeout=grid._options.resolve_timeout(timeout)):
+            grid._steps(parts.open(), timeout)
+            Table(parts, None).load(batches, state=state, timeout=timeout)
+            spec = {"renames": True, "tables": [{"source": name, "target": table.name}]}
+            grid._steps(run_job(grid._options, spec, grid._options.resolve_timeout(timeout)), timeout)
     except BaseException:
         parts.must_exist = True
         with contextlib.suppress(Error):
             grid._steps(parts.drop(), timeout)
         raise
+    finally:
+        with contextlib.suppress(Error):
+            grid.drop_region(name, timeout=timeout)  # that of the lock

@@ -211,7 +211,7 @@ def look_rows():
     yield "recover_unknown_choice", {"id": 26, "recover": {"choice": 77}}, INVALID
     yield "reclaim", {"id": 27, "reclaim": {"ticket": 7, "tight": True, "gapBytes": 65536, "user": "shop", "vacateFrom": 4096, "vacateTo": 8192}}, OK
     spec = {"snapshot": "v7", "tables": [{"source": "items", "target": "live"}], "wholeGrid": True, "weightType": "WEIGHT_TYPE_FLOAT16", "renames": True}
-    yield "restore_prepare", {"id": 27, "restore": {"prepare": {**spec, "requestTimeoutMs": 500}}}, WRONG
+    yield "restore_prepare", {"id": 27, "restore": {"prepare": {**spec, "requestTimeoutMs": 500, "onlyNew": True}}}, WRONG
     yield "restore_run", {"id": 27, "restore": {"run": 7}}, WRONG
     yield "reclaim_unwritten", {"id": 27, "reclaim": {"dropUnwritten": True}}, OK
     yield "end_copies", {"id": 27, "endCopies": {}}, OK
