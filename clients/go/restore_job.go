@@ -87,8 +87,11 @@ func (g *Grid) runRestoreJob(ctx context.Context, spec *pbRestoreSpec) (*pbResto
 	}
 	for !result.Done {
 		if result, err = g.askRestore(ctx, &pbRestore{Run: result.Job}); err != nil {
-			return nil, withUnknownOutcome(err)
+			return nil, withUnknownOutcome(err, spec.WholeGrid)
 		}
+	}
+	if result.Status == pbStatus_STATUS_CANCELLED { // The node has stopped before the job changed anything.
+		return g.runRestoreJob(ctx, spec)
 	}
 	if result.Status != pbStatus_STATUS_OK {
 		return nil, &Error{Op: "restore_snapshot", Status: Status(result.Status), Node: -1, Text: result.Message, changed: result.Changed}
@@ -97,13 +100,16 @@ func (g *Grid) runRestoreJob(ctx context.Context, spec *pbRestoreSpec) (*pbResto
 }
 
 // withUnknownOutcome converts the error of a request that waited for a job.
-func withUnknownOutcome(err error) error {
+func withUnknownOutcome(err error, wholeGrid bool) error {
 	fail, ok := errors.AsType[*Error](err)
 	if !ok {
 		return fmt.Errorf("the outcome of the restore is unknown: %w", err)
 	}
 	unknown := *fail
 	unknown.Text += "; its outcome is unknown"
+	if wholeGrid {
+		unknown.Text += ". If the nodes now refuse requests, repeat the restore"
+	}
 	unknown.changed = true
 	if unknown.Status == NotFound {
 		unknown.Status = Unknown

@@ -61,6 +61,8 @@ async function testTables(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.dict("newer").set("key", 1);
     assert.deepEqual((await grid.restoreSnapshot("v1", {tables: {items: "live"}, dtype: "float16"})).rows, {live: 1});
     assert.deepEqual((await grid.restoreSnapshot(taken.name, {tables: ["items"]})).rows, {items: 1});
+    assert.deepEqual((await grid.restoreSnapshot("v1", {tables: new Set(["items"])})).rows, {items: 1});
+    await assert.rejects(grid.restoreSnapshot("v1", {tables: ["items"], dtype: "f16" as never}), /dtype is 'f16'/);
     assert.equal((await failure(grid.restoreSnapshot(taken, {tables: ["missing"]}))).status, "NOT_FOUND");
     for (const options of [{tables: []}, {tables: undefined}, {tables: "items"}, {table: "items"}, {dtype: "float16"}])
         await assert.rejects(grid.restoreSnapshot("v1", options as never));

@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "cli/commands.h"
 #include "cli/interrupt.h"
+#include "cli/name_argument.h"
 #include "cli/output/output.h"
 #include "cli/output/progress.h"
 #include "cli/place.h"
@@ -17,9 +18,13 @@
 #include "cli/snapshot/restore_part.h"
 #include "cli/snapshot/snapshot.h"
 #include "cli/snapshot/snapshot_argument.h"
+#include "cli/table/restore_table.h"
+#include "client/handle.h"
+#include "client/regions/policy.h"
 #include "mcomp_dict.h"
 #include "mcomp_look.h"
 #include "restore/restore.h"
+#include "restore/tables/stored_table.h"
 
 struct restore_settings {
     const char *file;
@@ -216,7 +221,9 @@ static enum cli_exit restore(const struct cli *cli, struct restore_plan *plan, c
     struct mcomp_error error;
     struct err err;
     uint64_t id, verify_ns = 0;
-    if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK)
+    if (restore_probe(plan, &standing, &id, &error) != MCOMP_OK ||
+        (standing != RESTORE_FINISH && stored_tables_track_idle(plan->reader) &&
+         region_check_idle_tracking(plan->grid, &plan->grid->config, &error) != MCOMP_OK))
         return fail_unchanged(cli, &error);
     if (!yes && !is_agreed(plan))
         return cli_quit(cli, CLI_FAILED, "nothing was changed");
@@ -297,14 +304,31 @@ static enum cli_exit restore_names(const struct cli *cli, const struct restore_s
     return CLI_DONE;
 }
 
+/** Returns true if each name may be that of a whole table, and then lists their regions. */
+static bool list_possible_tables(const struct restore_settings *settings, const char **regions)
+{
+    for (size_t i = 0; i <= settings->other_count; i++) {
+        const struct arg_place *place = i == 0 ? &settings->at : &settings->others[i - 1];
+        const char *whole = name_argument_get_whole(place);
+        regions[i] = whole ? whole : place->region;
+        if (!regions[i] || strncmp(regions[i], REGION_DICT_PREFIX, strlen(REGION_DICT_PREFIX)) != 0 || (!whole && place->address))
+            return false;
+    }
+    return settings->length == 0;
+}
+
 static enum cli_exit fetch_and_restore_part(const struct cli *cli, const struct restore_settings *settings, struct mcomp *grid,
                                             const struct quota_report *users)
 {
+    const char *tables[RESTORE_NAMES_MAX];
     const struct snapshot_part wanted = {.location = settings->at, .length = settings->length ? settings->length : ARG_ALL, .whole_structure = true,
+                                         .has_fallback = list_possible_tables(settings, tables),
                                          .with_directory = users->count > 0, .others = settings->others, .other_count = settings->other_count};
     struct snapshot_argument argument;
     struct snapshot_reader *reader;
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->file, &wanted, &argument, &reader);
+    if (argument.is_denied)
+        return restore_tables_on_node(cli, grid, settings->file, tables, settings->other_count + 1, settings->yes);
     if (code != CLI_DONE)
         return code;
     warn_if_foreign(cli, grid, reader);

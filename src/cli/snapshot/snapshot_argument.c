@@ -71,7 +71,8 @@ static enum cli_exit open_remote(const struct cli *cli, const char *text, const 
         grid_nodes_update_config(cli, &config);
     enum mcomp_status status = fetch(cli, &config, text, part, max_age_ns, argument, &err);
     config_free(&config);
-    return status == MCOMP_OK ? CLI_DONE : cli_fail_err(cli, &err);
+    argument->is_denied = status == MCOMP_PERMISSION_DENIED && part && part->has_fallback && label_is_key(text);
+    return status == MCOMP_OK ? CLI_DONE : argument->is_denied ? CLI_FAILED : cli_fail_err(cli, &err);
 }
 
 /** Copies a pipe or the standard input to a temporary file, since readers seek. It stays until the process exits. */

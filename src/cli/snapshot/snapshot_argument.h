@@ -18,6 +18,7 @@ struct snapshot_argument {
     int fd;                        /* The fetched file, owned, or -1 for a local file. */
     struct snapshot_ranges ranges; /* Address ranges that the file contains, if it was fetched. */
     struct file_summary summary;
+    bool is_denied; /* With snapshot_part.has_fallback: the user may not fetch the label. No error was reported. */
 };
 
 /** Resolves `text`. An existing file takes precedence, but is refused if its name is also a label. Otherwise "newest",

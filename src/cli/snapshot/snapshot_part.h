@@ -14,6 +14,7 @@ struct snapshot_part {
     bool with_directory;  /* Include the region directory even for an address range. */
     bool summary_only;    /* No data is needed, and the other fields are ignored. See struct file_summary. */
     bool without_counts;  /* With summary_only: do not rebuild all data of a point in time just to count its pages. */
+    bool has_fallback;    /* The caller handles a label that the user may not fetch. See snapshot_argument.is_denied. */
     /* Further regions that are needed as a whole, if `location` names one too. */
     const struct arg_place *others;
     size_t other_count;

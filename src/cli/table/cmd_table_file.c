@@ -259,27 +259,40 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
     return report(cli, settings->name, "saved", save->rows);
 }
 
-static enum cli_exit save_live_table(const struct cli *cli, const struct settings *settings, struct save *save)
+static enum cli_exit open_and_save(const struct cli *cli, const struct settings *settings, struct save *save,
+                                   struct mcomp *grid, const char *name)
 {
     struct mcomp_error error;
-    struct mcomp *grid;
-    enum cli_exit code = cli_connect(cli);
-    if (code != CLI_DONE || cli_open(cli, 1, &grid) != MCOMP_OK)
-        return code != CLI_DONE ? code : CLI_FAILED;
-    save->timeout_ms = cli_timeout_ms(cli);
-    if (mcomp_table_open(grid, settings->name, &save->table, save->timeout_ms, &error) == MCOMP_OK) {
-        save->format = &save->table->format;
-        save->table_id = table_get_seed(save->table);
-        save->weights = calloc(batch_rows(save->format), save->format->width * sizeof(float));
-        save->found = malloc(batch_rows(save->format));
-        code =
-            save->weights && save->found ? save_table(cli, settings, save) : cli_quit(cli, CLI_FAILED, "out of memory");
-    } else {
-        code = cli_fail(cli, &error, false);
-    }
+    if (mcomp_table_open(grid, name, &save->table, save->timeout_ms, &error) != MCOMP_OK)
+        return cli_fail(cli, &error, false);
+    save->format = &save->table->format;
+    save->table_id = table_get_seed(save->table);
+    save->weights = calloc(batch_rows(save->format), save->format->width * sizeof(float));
+    save->found = malloc(batch_rows(save->format));
+    const enum cli_exit code =
+        save->weights && save->found ? save_table(cli, settings, save) : cli_quit(cli, CLI_FAILED, "out of memory");
     free(save->weights);
     free(save->found);
     mcomp_table_close(save->table);
+    return code;
+}
+
+/** Saves a table of the running grid. With a snapshot, which must be a label, that is a temporary copy from it. */
+static enum cli_exit save_live_table(const struct cli *cli, const struct settings *settings, struct save *save)
+{
+    struct mcomp *grid;
+    enum cli_exit code = cli_connect(cli);
+    if (code != CLI_DONE || cli_open(cli, settings->snapshot ? 0 : 1, &grid) != MCOMP_OK)
+        return code != CLI_DONE ? code : CLI_FAILED;
+    save->timeout_ms = cli_timeout_ms(cli);
+    struct table_staging copy = {
+        .grid = grid, .timeout_ms = save->timeout_ms, .name = settings->name, .owner = TEMPORARY_OF_NAMED_USER};
+    if (settings->snapshot)
+        code = restore_table_temporarily(cli, &copy, settings->snapshot);
+    if (code == CLI_DONE)
+        code = open_and_save(cli, settings, save, grid,
+                             settings->snapshot ? table_staging_get_name(&copy) : settings->name);
+    table_staging_close(&copy);
     mcomp_close(grid);
     return code;
 }
@@ -287,7 +300,8 @@ static enum cli_exit save_live_table(const struct cli *cli, const struct setting
 static enum cli_exit save_stored_table(const struct cli *cli, const struct settings *settings, struct save *save)
 {
     char region[MCOMP_REGION_NAME_BYTES];
-    const struct snapshot_part part = {.location.region = region, .length = ARG_ALL, .whole_structure = true};
+    const struct snapshot_part part = {
+        .location.region = region, .length = ARG_ALL, .whole_structure = true, .has_fallback = true};
     struct snapshot_argument argument;
     struct snapshot_reader *reader;
     struct err err;
@@ -298,6 +312,8 @@ static enum cli_exit save_stored_table(const struct cli *cli, const struct setti
         return cli_quit(cli, CLI_USAGE,
                         "that would overwrite the snapshot: give the ids and the rows files of their own");
     enum cli_exit code = snapshot_argument_open_reader(cli, settings->snapshot, &part, &argument, &reader);
+    if (argument.is_denied)
+        return save_live_table(cli, settings, save);
     if (code != CLI_DONE)
         return code;
     if (!cli->json && strcmp(settings->snapshot, argument.name) != 0)

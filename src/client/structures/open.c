@@ -90,7 +90,7 @@ static enum mcomp_status create_region(const struct mcomp_dict *dict, const char
     if (status == MCOMP_RESOURCE_EXHAUSTED && first) {
         size_t length = strlen(error->text);
         snprintf(error->text + length, sizeof error->text - length,
-                 "; the dictionary is incomplete: make room, or drop the region %s", dict->region);
+                 DICT_INCOMPLETE_TEXT ": make room, or drop the region %s", dict->region);
     }
     return status == MCOMP_ALREADY_EXISTS
                ? mcomp_region_open(dict->grid, name, region, region_io_remaining_ms(deadline_ns), error)

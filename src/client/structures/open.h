@@ -6,6 +6,9 @@
 #include "client/structures/dict_request.h"
 #include "mcomp_region.h"
 
+/** Starts the advice at the end of an error, if only some parts of a new dictionary could be created. */
+#define DICT_INCOMPLETE_TEXT "; the dictionary is incomplete"
+
 /** Handle of a dictionary. Job queue and event log handles embed one. */
 struct mcomp_dict {
     struct mcomp *grid;                 /* borrowed */

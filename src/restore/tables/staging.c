@@ -6,6 +6,7 @@
 #include "base/name.h"
 #include "client/call.h"
 #include "client/regions/remote.h"
+#include "restore/tables/node_job.h"
 
 static struct region_call make_call(const struct table_staging *staging, struct mcomp_error *error)
 {
@@ -37,20 +38,33 @@ static enum mcomp_status choose_names(struct table_staging *staging, struct mcom
     return MCOMP_OK;
 }
 
-enum mcomp_status table_staging_open(struct table_staging *staging, const struct table_format *format, uint64_t bytes,
-                                     struct mcomp_error *error)
+enum mcomp_status table_staging_reserve(struct table_staging *staging, struct mcomp_error *error)
 {
-    const char *name = staging->temporary + strlen(REGION_DICT_PREFIX);
     const bool is_on_node = staging->owner == TEMPORARY_OF_NODE;
     struct mcomp_lock *lock = NULL;
     if (choose_names(staging, error) != MCOMP_OK)
         return error->status;
     temporary_drop_abandoned(staging->grid, is_on_node, staging->timeout_ms);
-    if (!is_on_node && mcomp_lock_take_named(staging->grid, name, NULL, &lock, staging->timeout_ms, error) != MCOMP_OK)
+    if (!is_on_node && mcomp_lock_take_named(staging->grid, table_staging_get_name(staging), NULL, &lock,
+                                             staging->timeout_ms, error) != MCOMP_OK)
         return error->status;
     staging->lock = lock;
     staging->owns_temporary = true;
-    return table_create(staging->grid, name, format, bytes, &staging->table, staging->timeout_ms, error);
+    return MCOMP_OK;
+}
+
+enum mcomp_status table_staging_open(struct table_staging *staging, const struct table_format *format, uint64_t bytes,
+                                     struct mcomp_error *error)
+{
+    if (table_staging_reserve(staging, error) != MCOMP_OK)
+        return error->status;
+    const enum mcomp_status status = table_create(staging->grid, table_staging_get_name(staging), format, bytes,
+                                                  &staging->table, staging->timeout_ms, error);
+    /* table_staging_close() drops an incomplete table, so the user need not. */
+    char *advice = status == MCOMP_RESOURCE_EXHAUSTED ? strstr(error->text, DICT_INCOMPLETE_TEXT) : NULL;
+    if (advice)
+        *advice = '\0';
+    return status;
 }
 
 enum mcomp_status table_staging_adopt(struct table_staging *staging, const char *source, struct mcomp_error *error)
@@ -80,14 +94,38 @@ enum mcomp_status table_staging_write(struct table_staging *staging, enum table_
     enum mcomp_status status = run_check(staging, NULL, error);
     if (status == MCOMP_OK)
         status = table_write(staging->table, operation, ids, count, rows, staging->timeout_ms, error);
-    return status != MCOMP_NOT_FOUND
-               ? status
-               : error_set(
-                     error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
-                     "the temporary table was dropped, as after this program had stalled or lost its connection: try again");
+    if (status != MCOMP_NOT_FOUND)
+        return status;
+    return error_set(error, MCOMP_ABORTED, 0, MCOMP_NO_NODE,
+                     "the temporary table was dropped, as happens after a stall or a lost connection: try again");
 }
 
 /* ---- switching ---- */
+
+/** Names the options in which a target differs from the table that was to replace it. */
+static void report_other_options(const char *name, const struct table_format *target,
+                                 const struct table_format *restored, struct mcomp_error *error)
+{
+    const bool has_other_type = target->weight_type != restored->weight_type;
+    const bool has_other_optimizer = target->optimizer != restored->optimizer || target->epsilon != restored->epsilon ||
+                                     target->beta1 != restored->beta1 || target->beta2 != restored->beta2;
+    const bool is_other_table =
+        target->width != restored->width || target->id_type != restored->id_type || target->seed != restored->seed;
+    char list[80];
+    snprintf(list, sizeof list, "%s%s%s%s%s%s%s", target->width != restored->width ? ", width" : "",
+             target->id_type != restored->id_type ? ", ids" : "", has_other_type ? ", dtype" : "",
+             has_other_optimizer ? ", optimizer" : "", target->seed != restored->seed ? ", seed" : "",
+             target->scale != restored->scale ? ", scale" : "",
+             target->track_idle != restored->track_idle ? ", track_idle" : "");
+    const char *remedy = is_other_table || !(has_other_type || has_other_optimizer) ? ""
+                         : !target->optimizer                                       ? "give the target's dtype, "
+                         : !restored->optimizer ? "leave out dtype to keep the optimizer, "
+                                                : "";
+    (void)error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                    "table %s has other options than the restored one would have (%s): %srestore under another name, "
+                    "or drop it first",
+                    name, list + strlen(", "), remedy);
+}
 
 enum mcomp_status table_staging_check_target(const struct table_staging *staging, const struct table_format *format,
                                              struct mcomp_error *error)
@@ -95,15 +133,16 @@ enum mcomp_status table_staging_check_target(const struct table_staging *staging
     struct mcomp_table *table = NULL;
     const enum mcomp_status status = mcomp_table_open(staging->grid, staging->name, &table, staging->timeout_ms, error);
     const bool differs = status == MCOMP_OK && !table_formats_match(format, &table->format);
+    if (differs)
+        report_other_options(staging->name, &table->format, format, error);
     mcomp_table_close(table);
     if (differs)
-        return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-                         "table %s has other options, or another seed, than the restored one would have: drop it, and "
-                         "repeat the restore",
-                         staging->name);
+        return error->status;
     if (status == MCOMP_FAILED_PRECONDITION)
-        return error_set(error, status, 0, MCOMP_NO_NODE,
-                         "%s was overwritten, or is no table now: drop it, and repeat the restore", staging->name);
+        return error_set(
+            error, status, 0, MCOMP_NO_NODE,
+            "%s is no table now, but a dictionary or other data: restore under another name, or drop it first",
+            staging->name);
     return status == MCOMP_NOT_FOUND || status == MCOMP_DATA_LOSS ? MCOMP_OK : status;
 }
 
@@ -122,47 +161,22 @@ static enum mcomp_status approve_switch(void *arg, const struct region_directory
     return status == MCOMP_OK ? table_staging_check_target(staging, &staging->table->format, error) : status;
 }
 
-/** The state of the job with which the directory's node renames a table. */
-struct rename_job {
-    uint64_t id;
-    bool is_done, has_changed;
-    struct err outcome;
-};
-
-static bool take_job_state(const struct query *query, const Mcomp__V1__Response *response)
-{
-    struct rename_job *job = query->arg;
-    const Mcomp__V1__RestoreResult *result = response->restore;
-    *job = (struct rename_job){.id = result->job, .is_done = result->done, .has_changed = result->changed};
-    if (result->done && result->status > MCOMP__V1__STATUS__STATUS_OK)
-        (void)err_set(&job->outcome, (enum mcomp_status)(result->status - 1), "%s", result->message);
-    return result->job && (!result->done || result->status >= MCOMP__V1__STATUS__STATUS_OK);
-}
-
 static enum mcomp_status commit_on_node(struct table_staging *staging, bool may_replace, struct mcomp_error *error)
 {
     Mcomp__V1__RestoreTable table = MCOMP__V1__RESTORE_TABLE__INIT, *tables[] = {&table};
     Mcomp__V1__RestoreSpec spec = MCOMP__V1__RESTORE_SPEC__INIT;
-    Mcomp__V1__Restore request = MCOMP__V1__RESTORE__INIT;
-    struct rename_job job = {0};
-    table.source = staging->temporary + strlen(REGION_DICT_PREFIX);
+    struct node_job_result result = {0};
+    table.source = (char *)table_staging_get_name(staging);
     table.target = (char *)staging->name;
     spec.n_tables = 1;
     spec.tables = tables;
     spec.renames = true;
     spec.only_new = !may_replace;
     spec.request_timeout_ms = staging->timeout_ms;
-    while (!job.is_done) {
-        request.prepare = job.id ? NULL : &spec;
-        request.run = job.id;
-        staging->is_in_doubt = job.id != 0;
-        if (call_node(staging->grid, WIRE_OP_RESTORE, mcomp_nodes(staging->grid) - 1, &request, take_job_state, &job,
-                      staging->timeout_ms, error) != MCOMP_OK)
-            return error->status;
-    }
-    staging->owns_temporary = job.outcome.code != MCOMP_OK;
-    staging->is_in_doubt = job.outcome.code != MCOMP_OK && job.has_changed;
-    return job.outcome.code == MCOMP_OK ? MCOMP_OK : set_error(error, &job.outcome);
+    const enum mcomp_status status = node_job_run(staging->grid, &spec, &result, error);
+    staging->owns_temporary = status != MCOMP_OK;
+    staging->is_in_doubt = status != MCOMP_OK && result.has_changed;
+    return status;
 }
 
 enum mcomp_status table_staging_commit(struct table_staging *staging, bool may_replace, struct mcomp_error *error)
@@ -198,8 +212,7 @@ void table_staging_close(struct table_staging *staging)
         (void)!region_drop_remotely(&call, staging->temporary, REGION_DROP_TABLE);
     mcomp_lock_release(staging->lock);
     if (staging->lock)
-        (void)!mcomp_region_drop(staging->grid, staging->temporary + strlen(REGION_DICT_PREFIX), staging->timeout_ms,
-                                 &ignored);
+        (void)!mcomp_region_drop(staging->grid, table_staging_get_name(staging), staging->timeout_ms, &ignored);
     staging->lock = NULL;
     staging->table = NULL;
     staging->owns_temporary = false;

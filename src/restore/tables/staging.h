@@ -5,6 +5,8 @@
 #ifndef RESTORE_TABLES_STAGING_H
 #define RESTORE_TABLES_STAGING_H
 
+#include <string.h>
+
 #include "client/regions/replace.h"
 #include "client/table/table.h"
 #include "mcomp_lock.h"
@@ -37,9 +39,19 @@ MUST_CHECK enum mcomp_status table_encode_name(const char *name, char region[MCO
 MUST_CHECK enum mcomp_status table_staging_check_target(const struct table_staging *staging,
                                                         const struct table_format *format, struct mcomp_error *error);
 
-/** Creates the temporary table with a size of `bytes`, or 0 to let it grow. First drops abandoned ones, which may
- *  have the space. The caller calls table_staging_close() in any case.
- *  Errors: those of table_open(); PERMISSION_DENIED if the user lacks the rights that `owner` stands for. */
+/** Chooses the name of the temporary table, and keeps the node from dropping a table with that name. First drops
+ *  abandoned ones, which may have the space. The caller calls table_staging_close() in any case.
+ *  Errors: PERMISSION_DENIED if the user lacks the rights that `owner` stands for; those of the connection. */
+MUST_CHECK enum mcomp_status table_staging_reserve(struct table_staging *staging, struct mcomp_error *error);
+
+/** Returns the name of the temporary table, which is also that of its lock. */
+static inline const char *table_staging_get_name(const struct table_staging *staging)
+{
+    return staging->temporary + strlen(REGION_DICT_PREFIX);
+}
+
+/** Like table_staging_reserve(), and creates the temporary table with a size of `bytes`, or 0 to let it grow.
+ *  Errors: also those of table_open(). */
 MUST_CHECK enum mcomp_status table_staging_open(struct table_staging *staging, const struct table_format *format,
                                                 uint64_t bytes, struct mcomp_error *error);
 

@@ -57,6 +57,31 @@ enum mcomp_status stored_table_open(struct stored_table *table, struct snapshot_
     return status;
 }
 
+static bool tracks_idle(struct snapshot_reader *reader, const struct mcomp_region_info *region)
+{
+    uint8_t header[TABLE_FORMAT_END];
+    struct dict dict;
+    struct table_format format;
+    struct err ignored;
+    return strncmp(region->name, REGION_DICT_PREFIX, strlen(REGION_DICT_PREFIX)) == 0 &&
+           snapshot_reader_read(reader, region->address, sizeof header, header, &ignored) == MCOMP_OK &&
+           dict_parse_header(header, region->bytes, &dict, &ignored) == MCOMP_OK &&
+           dict_kind(&dict) == DICTIONARY_TABLE && table_format_parse(&dict, header, &format, &ignored) == MCOMP_OK &&
+           format.track_idle;
+}
+
+bool stored_tables_track_idle(struct snapshot_reader *reader)
+{
+    struct region_directory directory = {0};
+    struct err ignored;
+    bool found = false;
+    if (stored_directory_read(reader, &directory, &ignored) == MCOMP_OK)
+        for (size_t i = 0; i < directory.count && !found; i++)
+            found = directory.entries[i].state == REGION_IN_USE && tracks_idle(reader, &directory.entries[i].info);
+    region_directory_free(&directory);
+    return found;
+}
+
 /* ---- rows ---- */
 
 /** Copies what one segment has of a row's first `floats` to its position in `row`. Returns false if it is damaged. */

@@ -22,6 +22,9 @@ struct stored_table {
 MUST_CHECK enum mcomp_status stored_table_open(struct stored_table *table, struct snapshot_reader *reader,
                                                const char *region, struct err *err);
 
+/** Returns true if any table in the snapshot has track_idle. Ignores the tables that it cannot read. */
+bool stored_tables_track_idle(struct snapshot_reader *reader);
+
 /** Reads the weights of a valid id. Errors: also NOT_FOUND if its row is not stored. */
 MUST_CHECK enum mcomp_status stored_table_get(const struct stored_table *table, struct table_id id, float *weights,
                                               struct err *err);

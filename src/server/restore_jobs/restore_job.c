@@ -5,6 +5,8 @@
 #include <stdlib.h>
 
 #include "client/in_server.h"
+#include "client/regions/policy.h"
+#include "config/patterns.h"
 #include "restore/restore.h"
 #include "restore/tables/table_copy.h"
 #include "server/recovery/survey.h"
@@ -20,6 +22,7 @@ struct job {
     struct mcomp *grid;
     struct restore_source source;
     struct stored_table table;
+    bool exceeds_quota; /* The last check of a temporary table has failed for that reason. */
 };
 
 static enum mcomp_status set_error(struct err *err, const struct mcomp_error *error)
@@ -54,17 +57,19 @@ static enum mcomp_status renew_rights(const struct job *job, struct rights **cur
 static enum mcomp_status check_staging(void *arg, const struct table_staging *staging,
                                        const struct region_directory *directory, struct err *err)
 {
+    struct job *job = arg;
     struct region_directory loaded = {0};
     struct mcomp_error error;
     struct rights *rights;
     const struct region_call call = {.grid = staging->grid, .timeout_ms = staging->timeout_ms, .error = &error};
-    enum mcomp_status status = renew_rights(arg, &rights, err);
+    enum mcomp_status status = renew_rights(job, &rights, err);
     if (status == MCOMP_OK && !directory && rights && rights->user) {
         status = region_load_directory(&call, &loaded) == MCOMP_OK ? MCOMP_OK : set_error(err, &error);
         directory = &loaded;
     }
     if (status == MCOMP_OK && directory)
         status = restore_spec_check_switch(rights, directory, staging->temporary, staging->target, err);
+    job->exceeds_quota = status == MCOMP_RESOURCE_EXHAUSTED;
     region_directory_free(&loaded);
     rights_free(rights);
     return status;
@@ -117,9 +122,11 @@ static enum mcomp_status switch_table(struct job *job, const struct restore_tabl
     outcome->table_count += status == MCOMP_OK;
     if (status == MCOMP_OK)
         return status;
+    const bool lacks_space =
+        status == MCOMP_RESOURCE_EXHAUSTED && !job->exceeds_quota && !patterns_is_derived_name(table->target.region);
     return err_set(err, status, "table %s %s%s: %s", table->target.given,
                    staging.is_in_doubt ? "may have been replaced" : "was not replaced",
-                   status == MCOMP_RESOURCE_EXHAUSTED ? ", which takes space for the old and the new one" : "",
+                   lacks_space ? " (the new table needs space next to any old one, unless you drop that first)" : "",
                    error.text);
 }
 
@@ -170,7 +177,9 @@ static enum mcomp_status restore_grid(struct job *job, struct err *err)
     if (mcomp_refresh_nodes(job->grid, plan.timeout_ms, &result.error) != MCOMP_OK)
         return set_error(err, &result.error);
     plan.nodes = mcomp_total_nodes(job->grid);
-    if (restore_probe(&plan, &mode, &id, &result.error) != MCOMP_OK)
+    if (restore_probe(&plan, &mode, &id, &result.error) != MCOMP_OK ||
+        (mode != RESTORE_FINISH && stored_tables_track_idle(plan.reader) &&
+         region_check_idle_tracking(job->grid, job->context->config, &result.error) != MCOMP_OK))
         return set_error(err, &result.error);
     restore_run(&plan, mode, id, &result);
     outcome->has_changed = result.effect != RESTORE_UNTOUCHED;
@@ -218,8 +227,10 @@ void restore_job_run(const struct restore_context *context, const struct restore
     err->code = run_job(&job, err);
     mcomp_close(job.grid);
     restore_source_close(&job.source);
+    /* After CANCELLED, the client prepares the job again. */
     if (err->code != MCOMP_OK && context->is_cancelled)
-        (void)err_wrap(err, MCOMP_UNAVAILABLE, "node %u stopped during the restore", context->node);
+        (void)err_wrap(err, outcome->has_changed ? MCOMP_UNAVAILABLE : MCOMP_CANCELLED,
+                       "node %u stopped during the restore", context->node);
     if (err->code != MCOMP_OK && !outcome->has_changed)
         err_append(err, "; nothing was changed");
 }

@@ -394,7 +394,7 @@ void restore_service_begin_stop(struct restore_service *service)
     }
     TAILQ_FOREACH (job, &service->jobs, link) {
         if (job->state == JOB_QUEUED) {
-            (void)err_set(&job->outcome.err, MCOMP_UNAVAILABLE, "the node is stopping; nothing was changed");
+            (void)err_set(&job->outcome.err, MCOMP_CANCELLED, "the node is stopping; nothing was changed");
             job->state = JOB_FINISHED;
         }
         answer_waiter(job);

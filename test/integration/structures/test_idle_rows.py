@@ -20,6 +20,7 @@ from numpy.testing import assert_array_equal
 from lib import case, releases
 from lib.grid import Grid
 from lib.python_client import mcomp
+from lib.snapshots import repeat_if_late
 from lib.tables import advance_clocks, export_sorted, list_parts
 from lib.waiting import PATIENCE_S
 from lib.wire import Connection
@@ -201,7 +202,7 @@ class OldServers(unittest.TestCase):
     @case.only_in_full_runs
     def test_0_9_prevents_creation_and_never_changes_rows(self) -> None:
         old = ["sh", "-c", 'shift; exec "$0" "$@"', releases.server(releases.COMMITS["0.9"])]
-        real = self.enterContext(Grid(nodes=2, segment_size="32MiB"))
+        real = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
         grid = self.enterContext(mcomp.Grid(real.config, timeout=PATIENCE_S))
 
         def restart(node: int, launcher: list[str]) -> None:
@@ -209,15 +210,22 @@ class OldServers(unittest.TestCase):
             real.servers[node] = real.launch(node, launcher=launcher)
             real.servers[node].wait_notice("READY=1")
 
+        plain = grid.table("plain", 2)
         for node in range(2):
             restart(node, old)
+            self.assertRaisesRegex(mcomp.Error, "no searches with exclude", plain.top_k, [1, 1], 1, exclude=[1])
             self.assertRaisesRegex(mcomp.Error, "no track_idle: upgrade", grid.table, "t", 2, track_idle=True)
             restart(node, [])
             self.assertEqual(list_parts(grid, "t"), [])
         table, ids = grid.table("t", 2, track_idle=True), np.arange(100)
         table[ids] = 7
-        for node in range(2):
-            restart(node, old)
+        repeat_if_late(lambda: grid.take_snapshot(label="v1"))
+        restart(0, old)
+        self.assertRaisesRegex(
+            mcomp.FailedPrecondition, "no track_idle.*nothing was changed", grid.restore_snapshot, "v1"
+        )
+        self.assertIn(b"no track_idle", real.mcomp("snapshot", "restore", "--yes", "v1", check=False).stderr)
+        restart(1, old)
         for call in lambda: table.add_at(ids, 1), lambda: table.remove_idle("1ms", max_share=1):
             self.assertRaisesRegex(mcomp.Error, "later version|no operation known", call)
         for node in range(2):

@@ -14,6 +14,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -167,7 +168,8 @@ class Restoring(SharedGrid):
             (mcomp.NotFound, "missing", "v1", {"tables": ["t", "missing"]}),
             (mcomp.FailedPrecondition, "table", "v1", {"tables": ["t", "d"]}),
             (mcomp.FailedPrecondition, "no table now", "v1", {"tables": {"t": "d"}}),
-            (mcomp.FailedPrecondition, "other options", "v1", {"tables": {"other": "t"}}),
+            (mcomp.FailedPrecondition, r"other options.*\(width, seed\): restore", "v1", {"tables": {"other": "t"}}),
+            (mcomp.FailedPrecondition, r"\(dtype\): give", "v1", {"tables": ["t"], "dtype": "bfloat16"}),
             (mcomp.OutOfRange, "float16", "v1", {"tables": {"t": "small"}, "dtype": "float16"}),
         ):
             with self.subTest(text):
@@ -330,13 +332,27 @@ class Rights(unittest.TestCase):
 
         shop.restore_snapshot("v1", tables=["shop:items"])
         self.assertEqual((items[1][0], clerk.table("shop:items")[1][0], accounts[1][0]), (1, 1, 2))
+        items[[1]] = 2
+        restore = "snapshot", "restore", "--yes", "v1", "dict/shop:items"
+        done = real.mcomp_as("shop", *restore, "dict/bank:accounts", check=False)
+        self.assertEqual((done.returncode, items[1][0], accounts[1][0]), (1, 2, 2), done.stderr)
+        files = real.path("ids.npy"), real.path("rows.npy")
+        real.mcomp_as("bank", "table", "save", "--snapshot", "theirs", "bank:accounts", *files)
+        self.assertEqual((np.unique(np.load(files[1])).tolist(), list_temporary_regions(root)), ([1], []))
+        for user, name in ("shop", "bank:accounts"), ("clerk", "shop:items"):
+            self.assertEqual(real.mcomp_as(user, "table", "save", "-s", "v1", name, *files, check=False).returncode, 1)
+        self.assertEqual(json.loads(real.mcomp_as("shop", *restore, "--json").stdout)["rows"], 5000)
+        self.assertEqual(items[1][0], 1)
         with self.assertRaisesRegex(mcomp.ResourceExhausted, "quota"):
             for number in range(10):
                 shop.restore_snapshot("v1", tables={"shop:items": f"shop:copy{number}"})
         replace_rows(accounts, [([7], np.ones((1, 64), "f4"))])
         self.assertEqual((len(accounts), list_temporary_regions(root)), (1, []))
 
-        files, ids = (real.path("ids.npy"), real.path("rows.npy")), np.arange(20000)
+        for table in json.loads(real.mcomp_as("shop", "table", "list", "--json").stdout)["tables"]:
+            if table["name"].startswith("shop:"):  # the clerk's tables count against the shop's quota too
+                shop.table(table["name"]).drop()
+        ids = np.arange(20000)
         np.save(files[0], ids)
         np.save(files[1], np.ones((len(ids), 4), "f4"))
         for name in ("prices", "shop:" + "n" * 52, "shop:a long name, " * 9):
@@ -394,6 +410,30 @@ class Faults(unittest.TestCase):
             old = found
         print(f"MCOMP_TEST_SEED={SEED}: {dict(outcomes)}")
 
+    def test_a_restore_starts_again_after_a_planned_restart(self) -> None:
+        real = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
+        grid, ids = self.enterContext(mcomp.Grid(real.config, timeout=PATIENCE_S)), np.arange(30000)
+        table = grid.table("t", 64)
+        table[ids] = 1
+        take_snapshot(grid, "v1")
+
+        def restore_during_restart() -> bool:
+            """Returns false if the restart missed the job, or the node stopped without reporting its outcome."""
+            table[[1]], server = 2, real.servers[1]
+            with ThreadPoolExecutor() as pool:
+                done = pool.submit(grid.restore_snapshot, "v1", tables=["t"])
+                while not done.done() and not list_temporary_regions(grid):
+                    pass
+                real.kill(1, signal.SIGTERM)
+                log = server.log()
+                real.restart(1)
+            if "outcome is unknown" in str(done.exception()) or "may have been" in str(done.exception()):
+                return False
+            self.assertEqual((done.result().rows, table[1][0]), ({"t": len(ids)}, 1))
+            return "stopped during the restore" in log
+
+        wait_until(restore_during_restart, what="a restart during the restore")
+
     def test_recovery_keeps_the_newer_rows_of_a_restored_table(self) -> None:
         real = self.enterContext(Grid(nodes=2, segment_size="32MiB", snapd=True))
         ids = np.arange(8000)
@@ -444,7 +484,11 @@ class Faults(unittest.TestCase):
         table[ids] = 1
         file = take_snapshot(grid)
         self.assertRaisesRegex(
-            mcomp.ResourceExhausted, "nothing was changed", grid.restore_snapshot, file, tables=["t"]
+            mcomp.ResourceExhausted,
+            "unless you drop that(?!.*incomplete).*nothing was changed",
+            grid.restore_snapshot,
+            file,
+            tables=["t"],
         )
         table.drop()
         grid.restore_snapshot(file, tables=["t"])

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Has the directory's node restore a snapshot that the nodes have.
 import {stat} from "node:fs/promises";
+import {inspect} from "node:util";
 import {describe} from "../base/arguments.js";
 import {hasStatus, McompError, statusName, withUpgradeAdvice} from "../base/errors.js";
 import {withJSON} from "../base/json.js";
@@ -21,7 +22,8 @@ const TIMEOUT_MS_MAX = 600000;
 /** Options of {@link Grid.restoreSnapshot}. */
 export interface RestoreOptions {
     /** Restore only these tables. Give their names, or map their names in the snapshot to those that they get. */
-    readonly tables?: readonly string[] | Readonly<Record<string, string>> | ReadonlyMap<string, string>;
+    readonly tables?:
+        readonly string[] | ReadonlySet<string> | Readonly<Record<string, string>> | ReadonlyMap<string, string>;
     /** Give the tables this type of weights, and no optimizer. */
     readonly dtype?: "float32" | "float16" | "bfloat16";
 }
@@ -49,8 +51,8 @@ function listTables(tables: unknown): JobSpec["tables"] {
     const pairs: unknown[][] =
         tables instanceof Map
             ? [...(tables as Map<unknown, unknown>)]
-            : Array.isArray(tables)
-              ? tables.map((name: unknown) => [name, name])
+            : Symbol.iterator in tables
+              ? Array.from(tables as Iterable<unknown>, (name) => [name, name])
               : Object.entries(tables);
     if (pairs.length === 0) refuse("tables is empty: name a table, or omit the option to restore the whole grid");
     return pairs.map(([source, target]) => ({source: checkName(source), target: checkName(target)}));
@@ -79,13 +81,13 @@ export async function makeJobSpec(
     const wholeGrid = !("tables" in options),
         tables = wholeGrid ? [] : listTables(options.tables),
         weightType = options.dtype === undefined ? WeightType.UNSPECIFIED : WEIGHT_TYPES.get(options.dtype);
-    if (weightType === undefined) refuse(`dtype is ${describe(options.dtype)}: use float32, float16 or bfloat16`);
+    if (weightType === undefined) refuse(`dtype is ${inspect(options.dtype)}: use float32, float16 or bfloat16`);
     if (wholeGrid && weightType) refuse("dtype applies to tables: name them, or omit it to restore the whole grid");
     const name = await nameSnapshot(snapshot, !wholeGrid);
     if (name === undefined && !wholeGrid)
         refuse(
-            "tables come only from a snapshot that the nodes have: pass its label, or an item of snapshots(). For a " +
-                "local file, run 'mcomp snapshot restore FILE dict/NAME'",
+            "tables come only from a snapshot that the nodes have: pass its label, an item of snapshots(), or a " +
+                "Date. For a local file, run 'mcomp snapshot restore FILE dict/NAME'",
         );
     return name === undefined ? undefined : {snapshot: name, tables, wholeGrid, weightType};
 }
@@ -112,9 +114,12 @@ export async function runJob(
     } catch (error) {
         if (!(error instanceof McompError)) throw error;
         const status = error.status === "NOT_FOUND" ? "UNKNOWN" : error.status,
-            text = `${error.message}; its outcome is unknown`;
+            advice = spec.wholeGrid ? ". If the nodes now refuse requests, repeat the restore" : "",
+            text = `${error.message}; its outcome is unknown${advice}`;
         throw new McompError({status, text, node: error.node, cause: error.cause, ranges: changed});
     }
+    // The node has stopped before the job changed anything.
+    if (result.status === Status.CANCELLED) return runJob(spec, timeoutMs, gridBytes, ask);
     const {status, message, storedBytes, zeroedBytes, finishedEarlierRun, rows} = result;
     if (status !== Status.OK)
         throw new McompError({status: statusName(status), text: message, ranges: result.changed ? changed : []});

@@ -43,6 +43,9 @@ class Restored(_Transferred):
     #: With ``tables``, the number of rows in each target.
     rows: Mapping[str, int] = types.MappingProxyType({})
 
+    def __repr__(self) -> str:
+        return f"Restored(rows={self.rows!r})" if self.rows else super().__repr__()
+
 
 class Chunk(NamedTuple):
     """One RestoreData request: data for an address, followed by a run of zeros."""

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 Tables = Mapping[str, str] | Iterable[str]
 FILE_NAME = re.compile(r"[^/\\]+-[0-9a-f]{8}-\d{8}T\d{6}Z\.mcsnap")
 TIMEOUT_MS_MAX = 600_000
+REPEAT_ADVICE = ". If the nodes now refuse requests, repeat the restore"
 
 
 def _list_tables(tables: Tables) -> list[dict[str, str]]:
@@ -63,8 +64,8 @@ def make_spec(snapshot: Any, tables: Tables | None, dtype: Any) -> dict[str, Any
     listed, weight_type = _list_tables(tables), parse_arguments(None, None, None, dtype, None, None).get("weight_type")
     if name is None:
         raise InvalidArgument(
-            "tables come only from a snapshot that the nodes have: pass its label, or an item of snapshots(). For a "
-            "local file, run 'mcomp snapshot restore FILE dict/NAME'"
+            "tables come only from a snapshot that the nodes have: pass its label, an item of snapshots(), or a "
+            "datetime. For a local file, run 'mcomp snapshot restore FILE dict/NAME'"
         )
     return {"snapshot": name, "tables": listed, "weight_type": weight_type}
 
@@ -87,10 +88,13 @@ def run_job(options: Options, spec: dict[str, Any], timeout: float) -> Steps[Res
             state = yield from region_requests._send(options, wire.RESTORE, {"run": state.job})
     except Error as error:
         status = Status.UNKNOWN if isinstance(error, NotFound) else error.status
-        raise make_error(status, f"{error}; its outcome is unknown", node=error.node, spans=changed) from None
+        text = f"{error}; its outcome is unknown{REPEAT_ADVICE if 'whole_grid' in spec else ''}"
+        raise make_error(status, text, node=error.node, spans=changed) from None
     finally:
         if "whole_grid" in spec:
             options.near_caches.invalidate_all()
+    if state.status == Status.CANCELLED:  # the node has stopped before the job changed anything
+        return (yield from run_job(options, spec, timeout))
     if state.status != Status.OK:
         raise make_error(Status.of(state.status), state.message, spans=changed if state.changed else ())
     if state.message:

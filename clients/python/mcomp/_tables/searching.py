@@ -13,9 +13,10 @@ import numpy as np
 
 from .._base import wire
 from .._conn.ops import Question
+from .._data.calls import explain_old_server
 from .._data.driver import Steps
 from .._structures.layout import HASHES, Layout, PartLocation
-from ..errors import Aborted, InvalidArgument, ProtocolError
+from ..errors import Aborted, Error, InvalidArgument, ProtocolError, Status
 from .ids import DTYPES, TEXT, Array, Ids, unpack_ids
 from .parts import TableParts
 from .reading import Slice, Walk, convert_floats
@@ -23,6 +24,7 @@ from .reading import Slice, Walk, convert_floats
 # the limits of one request
 QUERIES_MAX, TEXT_RESULTS_MAX, INTEGER_RESULTS_MAX, LISTED_MAX = 256, 1000, 16384, 65536
 PLAIN_K_MAX = 1000  # without TABLE_SEARCH_EXTENDED
+EXTENDED_SEARCHES = f"searches with exclude, among, the Euclidean distance or k above {PLAIN_K_MAX}"
 EXCLUDED_MAX = 1_000_000  # each request's worth of them costs another pass over a part
 ATTEMPTS_MAX = 8  # a search starts again if the table is replaced
 METRICS = ("dot", "cosine", "euclidean")
@@ -167,6 +169,11 @@ def search(table: TableParts, given: Any, k: int, metric: str, exclude: Any, amo
     if metric not in METRICS:
         raise InvalidArgument(f"the metric is {metric!r}: use 'dot', 'cosine' or 'euclidean'")
     listed = None if exclude is None and among is None else Filter(id_type, exclude, among)
-    ids, scores = yield from _search_one_table(table, queries.reshape(-1, width), int(k), metric, listed)
+    try:
+        ids, scores = yield from _search_one_table(table, queries.reshape(-1, width), int(k), metric, listed)
+    except Error as error:
+        if error.status is not Status.UNIMPLEMENTED:
+            raise
+        raise explain_old_server(error, error.node or 0, EXTENDED_SEARCHES) from None
     shape = *queries.shape[:-1], ids.shape[1]
     return ids.reshape(shape), scores.reshape(shape)

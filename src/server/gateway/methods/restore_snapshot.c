@@ -84,17 +84,41 @@ static void respond(struct restore_call *call)
     rpc_respond(call->rpc, &response.base);
 }
 
+static const char *get_advice(const struct restore_call *call)
+{
+    return call->spec.whole_grid ? ". If the nodes now refuse requests, repeat the restore" : "";
+}
+
+/** Converts the error of a request that waited for the job. NOT_FOUND would suggest that the snapshot is missing. */
+static void explain_unknown_outcome(struct restore_call *call)
+{
+    struct mcomp_error *error = &call->error;
+    const size_t length = strlen(error->text);
+    snprintf(error->text + length, sizeof error->text - length, "; its outcome is unknown%s", get_advice(call));
+    if (error->status == MCOMP_NOT_FOUND)
+        error->status = MCOMP_UNKNOWN;
+}
+
 static void continue_call(void *arg)
 {
     struct restore_call *call = arg;
+    if (call->is_done && call->outcome.status == MCOMP_CANCELLED) {
+        /* The node has stopped before the job changed anything, so its successor gets a new job. */
+        call->job = 0;
+        call->is_done = false;
+        rpc_mark_not_applied(call->rpc);
+    }
     if (call->status != MCOMP_OK) {
+        if (call->job)
+            explain_unknown_outcome(call);
         rpc_fail_with(call->rpc, &call->error, call->job ? MCOMP_MAYBE : MCOMP_NOT_DONE);
     } else if (call->is_done) {
         respond(call);
     } else if (rpc_is_interrupted(call->rpc)) {
-        rpc_fail(call->rpc, MCOMP_UNAVAILABLE, "the call was interrupted before the restore ended");
+        rpc_fail(call->rpc, MCOMP_UNAVAILABLE, "the call was interrupted before the restore ended%s", get_advice(call));
     } else {
-        rpc_mark_applied(call->rpc);
+        if (call->job)
+            rpc_mark_applied(call->rpc);
         rpc_run_blocking(call->rpc, send_request, continue_call, call);
     }
 }
