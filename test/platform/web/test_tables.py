@@ -57,6 +57,9 @@ class Tables(SharedBrowserCase):
         for number, text in enumerate(ids[:-1], 1):
             self.enter(page, ID, text)
             self.wait_for_row(text, f"{number}.0")
+        for text in "[CLS]", " the", "x[0]", "Paris, 2", "'s", ":":
+            self.search(page, f"ml:words[{text}]")
+            self.wait_for_row(text, f"{ids.index(text) + 1}.0")
         self.search(page, r'ml:words["\n"]')
         self.wait_for_row(r"\u000a", "16.0")
         self.enter(page, COLUMN, "2")
@@ -68,6 +71,8 @@ class Tables(SharedBrowserCase):
         self.press(page, "Go to the next stored id")
         self.wait_for_row(f"{URL}3", "2.0")
         self.assertEqual(page.run(f"document.querySelector('{ID}').value"), f"{URL}3")
+        self.enter(page, ID, "x" * 1001)
+        self.see(page, "at most 1,000 bytes")
         self.search(page, f"ml:words[{URL}0]")
         self.see(page, f'The id "{URL}0" is not stored.')
         self.assert_no_errors()
@@ -80,6 +85,8 @@ class Tables(SharedBrowserCase):
             self.enter(page, ID, text)
             self.see(page, problem)
             self.assertEqual(self.cells(page, "Elements"), [])
+        self.enter(page, ID, str(2**63))
+        self.see(page, f"are from {-(2**63)} to {2**63 - 1}")
         self.enter(page, ID, "1,000")
         self.wait_for_row("1000", "501.0")
 

@@ -109,7 +109,8 @@ export function createHeatMap(field, show, format) {
         {ramp} = readColours(),
         is_uneven = picture.ranges?.slice(0, -1).some((/** @type {any[]} */ [, rows]) => rows !== picture.cell_rows),
         cell = `${is_uneven ? "about " : ""}${exact(picture.cell_rows)} × ${exact(picture.cell_columns)}`,
-        advice = `Rows run down${picture.ranges ? " by id" : ""}; a cell is the mean of ${cell}. Click for the elements.`,
+        content = cell === "1 × 1" ? "one element" : `the mean of ${cell}`,
+        advice = `Rows run down${picture.ranges ? " by id" : ""}; a cell is ${content}. Click for the elements.`,
         hover = el("p", {className: "muted small"}, advice),
         scale = el("canvas", {width: ramp.length, height: 1});
     const canvas = el("canvas", {

@@ -38,7 +38,7 @@ import {
 import {pollSoon, colouredBy, pollMemory, memory} from "./memory.js";
 import {drawPanel, initPanel, navigation, openTab, rebuildPanel, shown} from "./panel.js";
 import {goToAddress, initSearch, suggestNames} from "./search.js";
-import {$, bytes, dateTime, el, hex, errorText, setText, swatch, escapeText} from "./text.js";
+import {$, bytes, dateTime, el, hex, errorText, plural, setText, swatch, escapeText} from "./text.js";
 import {drawActions, initSnapshots} from "./snapshots.js";
 import {drawTime, initTimeline, timelineCallbacks} from "./time.js";
 
@@ -109,7 +109,7 @@ function drawLegend() {
             ...kinds().map(([name, colour]) => swatch(colour, name, "wide")),
             swatch(
                 "var(--lit)",
-                grid.base ? "another one before" : grid.moment ? "something else now" : "just changed",
+                grid.base ? "changed" : grid.moment ? "something else now" : "just changed",
             ),
         );
         return;
@@ -387,7 +387,6 @@ async function main() {
             $("search").focus();
         }
     });
-    initSearch();
     initLocation();
     $("in").onclick = () => {
         zoom(2);
@@ -410,7 +409,7 @@ async function main() {
     };
     $("hover").textContent = ADVICE;
     $("say").textContent =
-        `${escapeText(grid.name)}: ${grid.nodes} nodes, ${bytes(grid.total)}, from ${hex(0, grid.digits)}`;
+        `${escapeText(grid.name)}: ${plural(grid.nodes, "node")}, ${bytes(grid.total)}, from ${hex(0, grid.digits)}`;
 }
 
-void main();
+initSearch(main());

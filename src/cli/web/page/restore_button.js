@@ -2,7 +2,7 @@
 /** The button that restores one region, or the reason why it cannot be restored. */
 import {fetchJson, grid} from "./grid.js";
 import {confirmRestore} from "./snapshots.js";
-import {READ_ONLY, baseName, dateTime, el, escapeText} from "./text.js";
+import {READ_ONLY, baseName, el, escapeText, momentTime} from "./text.js";
 
 /** @param {any} region */
 const layoutOf = ({type_name, shape, length_str}) => JSON.stringify([type_name, shape, length_str]);
@@ -45,13 +45,13 @@ export function createRestoreButton(part) {
             title: grid.write ? "" : READ_ONLY,
             onclick: () => confirmRestore(moment, name),
         },
-        `Bring it back as it was at ${dateTime(moment.ms)}`,
+        `Bring it back as it was at ${momentTime(moment)}`,
     );
     // If the regions cannot be listed, the restore itself reports what is wrong.
     void findObstacle(moment, name)
         .catch(() => "")
         .then((obstacle) => {
-            const text = `${escapeText(name)} cannot be restored as it was at ${dateTime(moment.ms)}: ${obstacle}.`;
+            const text = `${escapeText(name)} cannot be restored as it was at ${momentTime(moment)}: ${obstacle}.`;
             node.append(obstacle ? el("span", {className: "muted"}, text) : button);
         });
     return node;

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 /** The search field of the header. It accepts the names, addresses and times that the commands accept. */
-import {fetchJson, grid, learnName, setProblem} from "./grid.js";
+import {fetchJson, grid, learnName, loadRegions, setProblem} from "./grid.js";
 import {showRange} from "./map.js";
 import {navigation, shown} from "./panel.js";
 import {$, HASHED_NAMES, bytes, createFilter, el, errorText, escapeText, hex} from "./text.js";
 import {goTo} from "./time.js";
 
 const SUGGESTIONS = 50;
+const QUOTED_ID = /^(["']).*\1\s*(,[^"']*)?$/s; // optionally followed by columns
 
 /** Returns the regions that only the earlier moment of a comparison has. */
 function listDropped() {
@@ -50,17 +51,37 @@ function goToRegion(region, index) {
     navigation.select(region.name, {index: index ?? ""});
 }
 
-/** Goes to NAME[INDEX] or NAME+OFFSET. Returns false if the text is neither. @param {string} text */
-async function goIntoRegion(text) {
-    const [, array_name, index] = /^(.+?)\[(["'].*|[^[]*)\]$/s.exec(text) ?? [],
-        [, name, offset] = /^(.+?) *\+ *([^+]+)$/s.exec(text) ?? [];
-    await learnName(array_name ?? name ?? "");
-    const array = findRegion(array_name) ?? (array_name ? findRegion(`dict/${array_name}`) : undefined),
-        region = findRegion(name);
-    if (array?.type || array?.structure?.kind === "table") {
-        goToRegion(array, index);
+/** Returns the index for what was typed between a table's brackets. A text id without quotes is taken literally, since
+ *  spaces, commas and colons are common in ids.
+ *  @param {string} name @param {string} text */
+async function toTableIndex(name, text) {
+    const {items} = await fetchJson("table-options", {name, table: "1"});
+    return items.ids === "str" && text && !QUOTED_ID.test(text) ? JSON.stringify(text) : text;
+}
+
+/** Goes to NAME[INDEX]. Both parts may contain brackets. Returns false if no such array or table exists.
+ *  @param {string} text */
+async function goToElement(text) {
+    if (!text.endsWith("]")) return false;
+    for (const {index: at} of text.matchAll(/\[/g)) {
+        const name = text.slice(0, at),
+            index = text.slice(at + 1, -1);
+        await learnName(name);
+        const region = [name, `dict/${name}`]
+            .map(findRegion)
+            .find((one) => one?.type || one?.structure?.kind === "table");
+        if (!region) continue;
+        goToRegion(region, region.type ? index : await toTableIndex(region.name, index));
         return true;
     }
+    return false;
+}
+
+/** Goes to NAME+OFFSET. Returns false if no such region exists. @param {string} text */
+async function goToOffset(text) {
+    const [, name, offset] = /^(.+?) *\+ *([^+]+)$/s.exec(text) ?? [];
+    await learnName(name ?? "");
+    const region = findRegion(name);
     if (!region) return false;
     const {value, problem} = await parseBytes(offset);
     if (value === undefined) throw new Error(problem);
@@ -71,12 +92,13 @@ async function goIntoRegion(text) {
 
 /** Goes to a region, an address or a time. Throws if the text is none of them. @param {string} text */
 async function find(text) {
+    if (!grid.regions_ms && !grid.regions_problem && !/^[@\d]/.test(text)) await loadRegions();
     await learnName(text);
     const named = findRegion(text);
     if (named) return goToRegion(named);
     if (grid.base_names?.includes(text)) return navigation.select(text);
     if (text.startsWith("@")) return goTo(text);
-    if (await goIntoRegion(text)) return undefined;
+    if ((await goToElement(text)) || (await goToOffset(text))) return undefined;
     const {value, problem} = /^\d/.test(text) ? await parseBytes(text) : {value: undefined, problem: ""};
     if (value !== undefined) return goToAddress(value);
     if (/^0x/i.test(text)) throw new Error(problem);
@@ -94,12 +116,13 @@ async function find(text) {
     });
 }
 
-export function initSearch() {
+/** @param {Promise<void>} started resolves once the page can show a result */
+export function initSearch(started) {
     $("search").oninput = suggestNames;
     $("find").onsubmit = (/** @type {Event} */ event) => {
         const text = $("search").value.trim();
         event.preventDefault();
         setProblem("action", "");
-        if (text) find(text).catch((error) => setProblem("action", errorText(error)));
+        if (text) started.then(() => find(text)).catch((error) => setProblem("action", errorText(error)));
     };
 }

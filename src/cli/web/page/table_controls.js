@@ -3,6 +3,7 @@
 import {fetchJson} from "./grid.js";
 import {el, escapeText, exact, formatId, setText} from "./text.js";
 
+const TEXT_ID_BYTES = 1000; // TABLE_TEXT_BYTES_MAX in table.h
 const GROUPED_DIGITS = /^-?\d{1,3}([,. '_]\d{3})+$/;
 
 /** Describes a table's options with the names that Python has for them. @param {any} options */
@@ -26,6 +27,21 @@ function describeOptions({width, dtype, ids, optimizer, lr, eps, betas, scale, s
 function parseInteger(text) {
     const trimmed = text.trim();
     return GROUPED_DIGITS.test(trimmed) ? trimmed.replace(/[^-\d]/g, "") : /^-?\d+$/.test(trimmed) ? trimmed : null;
+}
+
+/** Returns why no table with this type of ids can have the id, or "". @param {string} id @param {string} type */
+function checkId(id, type) {
+    if (type === "str")
+        return new globalThis.TextEncoder().encode(id).length > TEXT_ID_BYTES
+            ? `An id has at most ${exact(TEXT_ID_BYTES)} bytes.`
+            : "";
+    const digits = parseInteger(id),
+        least = type === "int64" ? -(2n ** 63n) : 0n,
+        most = least + 2n ** 64n - 1n;
+    if (digits === null) return `The ids of this table are integers (${type}).`;
+    return BigInt(digits) < least || BigInt(digits) > most
+        ? `The ids of this table are from ${least} to ${most} (${type}).`
+        : "";
 }
 
 /** Creates the controls. They report each choice as an index, in the syntax of `mcomp table show`.
@@ -80,8 +96,7 @@ export function createTableControls(params, go) {
             next.hidden = !page.next_id;
             next.onclick = () => go(toIndex(page.next_id), false);
             if (page.rows || !page.problem) return "";
-            if (id && id_type !== "str" && !parseInteger(id)) return `The ids of this table are integers (${id_type}).`;
-            if (!page.start_id) return page.problem;
+            if (!page.start_id) return (id && checkId(id, id_type)) || page.problem;
             const advice = id.includes("\\u")
                 ? ' For control characters, search for NAME["a\\u000ab"] at the top.'
                 : "";

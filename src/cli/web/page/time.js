@@ -24,6 +24,7 @@ const HOURS = [1 / 6, 1, 6, 24, 168],
     NEAR = 8,
     DAY_MS = 86400000,
     DEBOUNCE_MS = 250,
+    LABEL_POLL_MS = 2000,
     COMPARED_MS = 60000;
 const NICE_MS = [60, 300, 600, 1800, 3600, 10800, 21600, 43200, 86400].map((seconds) => seconds * 1000);
 
@@ -162,9 +163,8 @@ function updateSlider(handle, moment, text) {
 /** Says where a moment's data comes from. @param {Moment} moment */
 function describeSource(moment) {
     const {round, file, labels, is_abandoned} = moments.find((one) => one.file === moment.file) ?? moment;
-    return round
-        ? `${is_abandoned ? "abandoned " : ""}snapshot ${escapeText(labels?.join(", ") || file)}`
-        : "from the journal";
+    if (round) return `${is_abandoned ? "abandoned " : ""}snapshot ${escapeText(labels?.join(", ") || file)}`;
+    return grid.is_moment_missing && file === grid.moment?.file ? "no data" : "from the journal";
 }
 
 function drawClock() {
@@ -485,6 +485,10 @@ function createRangeButtons(changed) {
     );
 }
 
+/** Returns true if the footer names a label, which may move to another snapshot at any time. */
+const showsLabel = () =>
+    moments.some(({file, labels}) => labels?.length && [grid.moment?.file, grid.base?.file].includes(file));
+
 export function initTimeline() {
     initPointer();
     createRangeButtons(pollHistory(() => now() - hours * 3600000, drawTime));
@@ -498,8 +502,9 @@ export function initTimeline() {
     $("compare").onclick = toggleComparison;
     new ResizeObserver(drawTime).observe(lineCanvas());
     listen(drawTime);
-    repeat("snapshots", async () => {
-        await loadSnapshots();
-        return snapshots.is_known ? 10000 : 4000;
+    const pollNow = repeat("snapshots", async () => {
+        await loadSnapshots(showsLabel());
+        return showsLabel() ? LABEL_POLL_MS : snapshots.is_known ? 10000 : 4000;
     });
+    listen((what) => what === "moment" && showsLabel() && pollNow());
 }
