@@ -301,10 +301,14 @@ static void check_restore(struct doctor *doctor, const struct checked_process *p
         enum mcomp_restore_state state = patients[i].state->status.restore_state;
         if (state == MCOMP_RESTORE_STATE_NONE || (state == MCOMP_RESTORE_STATE_LOST && !is_denied(&patients[i])))
             continue;
+        /* Skip a node that has resumed since its status was read, and one that check_memory() reports. */
+        const struct mcomp_recovery *recovery = &patients[i].recovery;
+        if (patients[i].has_recovery && !recovery->restoring && (recovery->restore_state == MCOMP_RESTORE_STATE_NONE || recovery->lost_ns))
+            continue;
         if (is_denied(&patients[i]))
             find_at(doctor, i, GRADE_BAD, "memory", "node %" PRIu32 " refuses requests because %s: ask an administrator to run 'mcomp doctor'", i,
                     state == MCOMP_RESTORE_STATE_LOST ? "it lost its memory" : "a restore has not finished");
-        else if (patients[i].has_recovery && patients[i].recovery.restoring)
+        else if (patients[i].has_recovery && recovery->restoring)
             find_at(doctor, i, GRADE_HINT, "restore", "node %" PRIu32 " is being restored from a snapshot, and refuses requests until that is done", i);
         else
             find_at(doctor, i, GRADE_BAD, "restore", "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot "

@@ -448,20 +448,34 @@ static bool print_json(const struct cli *cli, struct mcomp *grid, const struct r
 
 /* ---- the command ---- */
 
-static void tell_trouble(const struct cli *cli, const struct asked *asked)
+/** Prints why a node refuses requests. Its recovery report is newer than its status, so the two may disagree. */
+static void print_refusal(const struct cli *cli, const struct asked *asked)
 {
     char when[CLOCK_TEXT_BYTES];
+    const struct mcomp_recovery *recovery = &asked->recovery;
+    const enum mcomp_restore_state state = asked->has_recovery ? recovery->restore_state : asked->state->status.restore_state;
+    const bool has_no_restore = asked->has_recovery && !recovery->restoring;
+    if (state == MCOMP_RESTORE_STATE_NONE)
+        cli_message(cli, "node %" PRIu32 " refused requests when this command started, and serves them now", asked->node);
+    else if (has_no_restore && recovery->lost_ns)
+        cli_message(cli, "node %" PRIu32 " lost its memory (found at %s) and refuses requests; %s", asked->node, clock_format_utc(recovery->lost_ns, when),
+                    recovery->doing[0] ? recovery->doing : "see 'mcomp recover'");
+    else if (state == MCOMP_RESTORE_STATE_LOST)
+        cli_message(cli, "node %" PRIu32 " lost its memory and refuses requests; see 'mcomp recover'", asked->node);
+    else if (has_no_restore)
+        cli_message(cli, "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot restore' again, with the "
+                    "same file%s", asked->node, state == MCOMP_RESTORE_STATE_COMPLETE ? ", which finishes it" : "");
+    else
+        cli_message(cli, "node %" PRIu32 " refuses requests until the restore of a snapshot completes%s", asked->node,
+                    state == MCOMP_RESTORE_STATE_COMPLETE ? "; its own part is complete" : "");
+}
+
+static void tell_trouble(const struct cli *cli, const struct asked *asked)
+{
     if (asked->state->growth.is_joining)
         cli_message(cli, "node %" PRIu32 " has not joined: %s", asked->node, asked->state->growth.join_text);
-    else if (asked->state->has_responded && asked->state->status.restore_state == MCOMP_RESTORE_STATE_LOST)
-        cli_message(cli, "node %" PRIu32 " lost its memory (found at %s) and refuses requests; %s", asked->node,
-                    clock_format_utc(asked->recovery.lost_ns, when), asked->recovery.doing[0] ? asked->recovery.doing : "see 'mcomp recover'");
-    else if (asked->state->has_responded && asked->has_recovery && !asked->recovery.restoring)
-        cli_message(cli, "node %" PRIu32 " refuses requests because the restore of a snapshot was interrupted: run 'mcomp snapshot restore' again, with the "
-                    "same file%s", asked->node, asked->state->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? ", which finishes it" : "");
     else if (asked->state->has_responded)
-        cli_message(cli, "node %" PRIu32 " refuses requests until the restore of a snapshot completes%s", asked->node,
-                    asked->state->status.restore_state == MCOMP_RESTORE_STATE_COMPLETE ? "; its own part is complete" : "");
+        print_refusal(cli, asked);
     else
         cli_message(cli, "%s", asked->error->text);
 }

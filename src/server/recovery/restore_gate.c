@@ -503,8 +503,9 @@ void restore_gate_fill_status(struct restore_gate *gate, Mcomp__V1__StatusResult
     bool begun = state == SEGMENT_RESTORE_NONE && gate->session.id, alive = has_active_restore_locked(gate);
     if (begun)
         last = gate->session;
+    uint32_t lost_s = segment_lost_s(
+        gate->segment); /* under the lock, or a recovery that ends now looks like an interrupted restore */
     pthread_mutex_unlock(&gate->lock);
-    uint32_t lost_s = segment_lost_s(gate->segment);
     bool lost = lost_s && state == SEGMENT_RESTORE_PART && !alive;
     result->lost_ns = (uint64_t)lost_s * NS_PER_S;
     result->restore_state = begun                               ? MCOMP__V1__RESTORE_STATE__RESTORE_STATE_BEGUN
