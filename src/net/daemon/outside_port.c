@@ -45,7 +45,7 @@ enum mcomp_status outside_port_bind(struct listener *listener, const struct conf
     if (port != listen_at->port && listener_bind_more(listener, &forwarded, err) != MCOMP_OK)
         return err->code;
     /* This succeeds only if the outside host is another interface of this machine, rather than a router or proxy. */
-    if (!config->outside_port_offset)
+    if (!config->outside_port_offset && strcmp(outside->host, listen_at->host) != 0)
         (void)!listener_bind_more(listener, outside, err);
     if (listener->count == first)
         return err_set(err, MCOMP_INVALID_ARGUMENT,
