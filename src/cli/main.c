@@ -11,6 +11,7 @@
 #include "cli/cli.h"
 #include "cli/command_hint.h"
 #include "cli/output/output.h"
+#include "cli/outside_advice.h"
 #include "cli/structures/structure.h"
 #include "config/config.h"
 
@@ -145,7 +146,10 @@ static enum cli_exit run_command(struct cli *cli, struct arg_set *common, const 
         code = cli_connect(cli);
     if (code != CLI_DONE)
         return code;
-    return command->run ? command->run(cli, settings) : run_on_grid(cli, command, settings);
+    code = command->run ? command->run(cli, settings) : run_on_grid(cli, command, settings);
+    if (code == CLI_UNREACHABLE)
+        outside_advice_print(cli);
+    return code;
 }
 
 static enum cli_exit run(struct cli *cli, int argc, char **argv)

@@ -270,6 +270,11 @@ static void check_machines(struct grid_view *view)
     bool is_any_alive = false, is_in_contact[MACHINES_MAX] = {false};
     for (uint32_t i = 0; i < view->machines.count; i++)
         is_any_alive |= view->machine[i].silent < view->machine[i].processes;
+    if (view->outside_advice[0]) {
+        add_cause(view, CAUSE_GRID_DOWN, NO_MACHINE, view->outside_advice,
+                  "its servers respond only at their outside addresses");
+        return;
+    }
     if (!is_any_alive) {
         add_cause(view, CAUSE_GRID_DOWN, NO_MACHINE, REMEDY_AT(view, REMEDY_START_GRID, 0), "no server responds");
         return;
@@ -526,8 +531,7 @@ static void check_nodes(struct grid_view *view)
             add_cause(view, CAUSE_NODE_UNAVAILABLE, machine, "run 'mcomp recover'",
                       "node %" PRIu32 " has lost its memory", node);
         else if (primary->status.restore_state != MCOMP_RESTORE_STATE_NONE)
-            add_cause(view, CAUSE_NODE_UNAVAILABLE, NO_MACHINE, SEE_DOCTOR,
-                      "the restore of a snapshot has not finished");
+            add_cause(view, CAUSE_NODE_UNAVAILABLE, NO_MACHINE, SEE_DOCTOR, "a restore or recovery has not finished");
         else if (causes_find(&view->causes, CAUSED_BY_OUTAGE, node))
             continue;
         else if (!is_available(view, node))
@@ -652,7 +656,9 @@ static void conclude(struct grid_view *view)
     view->can_lose_machine = !weakness && !view->is_untested;
     const enum health known = down ? HEALTH_DOWN : view->is_redacted && !causes->count ? HEALTH_UNKNOWN : view->health;
     view->health = unknown ? HEALTH_DOWN : known;
-    if (down)
+    if (view->outside_advice[0])
+        snprintf(outlook, sizeof outlook, "%s", view->outside_advice);
+    else if (down)
         snprintf(outlook, sizeof outlook, "the data of %s is unavailable", node_set_format(&unavailable, nodes));
     else if (causes->count && causes->item[0].kind == CAUSE_CLIENT_ADDRESSES)
         snprintf(outlook, sizeof outlook, "their state is unknown");
@@ -674,9 +680,10 @@ static void conclude(struct grid_view *view)
     static const char *const verdicts[] = {"is healthy", "serves all its data", "needs attention", "is degraded",
                                            "is down"};
     snprintf(view->sentence, sizeof view->sentence, "The grid %s%s%s%s; %s.",
-             down && down < view->survey.nodes ? "is partly down"
-             : refusing && !down               ? "refuses this client"
-                                               : verdicts[known],
+             view->outside_advice[0]             ? "cannot be reached with this mcomp.cfg"
+             : down && down < view->survey.nodes ? "is partly down"
+             : refusing && !down                 ? "refuses this client"
+                                                 : verdicts[known],
              causes->count ? ": " : "", causes->count ? causes->item[0].text : "", more, outlook);
 }
 

@@ -41,6 +41,7 @@ struct grid_view {
     uint64_t free_bytes[GRID_NODES_MAX];
     char snapshot_error[ERR_TEXT_BYTES]; /* Why snapshots fail, or empty. */
     enum reason snapshot_reason;         /* The code for snapshot_error. */
+    char outside_advice[ERR_TEXT_BYTES]; /* Empty unless the servers respond only at their outside addresses. */
     uint32_t snapshot_leader;            /* MCOMP_NO_NODE if unknown. */
 
     /* Set by health_assess(): */

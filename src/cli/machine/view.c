@@ -13,6 +13,7 @@
 #include "cli/machine/health.h"
 #include "cli/machine/preflight.h"
 #include "cli/output/output.h"
+#include "cli/outside_advice.h"
 #include "client/call.h"
 #include "client/handle.h"
 #include "config/addresses.h"
@@ -199,6 +200,15 @@ static void confirm_probes(struct grid_view *view, uint32_t timeout_ms)
     health_assess(view);
 }
 
+static void probe_outside_addresses(struct grid_view *view)
+{
+    bool has_response = false;
+    for (uint32_t i = 0; i < 2 * view->survey.nodes; i++)
+        has_response |= view->survey.state[i / 2][i % 2].has_responded;
+    if (has_response || !outside_advice_find(view->config, view->outside_advice))
+        view->outside_advice[0] = '\0';
+}
+
 void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms)
 {
     const bool is_confirmed =
@@ -206,6 +216,7 @@ void grid_view_refresh(struct grid_view *view, uint32_t timeout_ms)
     process_survey_run(&view->survey, timeout_ms);
     survey_added_nodes(view, timeout_ms);
     compare_addresses(view);
+    probe_outside_addresses(view);
     query_layout(view, MIN(timeout_ms, LAYOUT_TIMEOUT_MS));
     query_snapshots(view, timeout_ms);
     health_assess(view);
@@ -233,12 +244,12 @@ static struct memory_use sum_memory(const struct grid_view *view, const struct m
     return sum;
 }
 
-static const char *get_state_name(const struct machine_state *machine)
+static const char *get_state_name(const struct grid_view *view, const struct machine_state *machine)
 {
     if (!machine->processes)
         return "joining";
     if (machine_is_down(machine))
-        return "down";
+        return view->outside_advice[0] ? "unknown" : "down";
     return machine->problem ? "degraded" : machine->responding ? "up" : "unknown";
 }
 
@@ -267,7 +278,7 @@ static json_t *machine_json(const struct grid_view *view, uint32_t index)
     const struct process_state *disk = machine->disk;
     const struct memory_use memory = sum_memory(view, machine);
     json_t *object =
-        json_pack("{s:o, s:s}", "host", text_json(view->machines.host[index]), "state", get_state_name(machine));
+        json_pack("{s:o, s:s}", "host", text_json(view->machines.host[index]), "state", get_state_name(view, machine));
     json_object_set_new(object, "problem", text_json(machine->problem));
     json_object_set_new(object, "nodes", nodes_json(&machine->nodes));
     json_object_set_new(object, "serves", nodes_json(&machine->serves));
@@ -337,7 +348,7 @@ bool grid_view_fill_table(const struct grid_view *view, struct table *table)
             return false;
         fill_text(cell++, view->machines.host[i]);
         cell->colour = is_down ? COLOUR_RED : machine->problem || !machine->responding ? COLOUR_YELLOW : COLOUR_GREEN;
-        fill_text(cell++, machine->problem && !is_down ? machine->problem : get_state_name(machine));
+        fill_text(cell++, machine->problem && !is_down ? machine->problem : get_state_name(view, machine));
         fill_nodes(cell++, &machine->serves);
         fill_nodes(cell++, &machine->copies);
         fill_bytes(cell++, memory.is_known, memory.used_bytes);

@@ -2,14 +2,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Outside ports, and addresses that change on SIGHUP. test/clients/addresses.py tests how clients use them."""
 
+import os
 import pathlib
+import re
 import signal
 import subprocess
-import unittest
+import unittest.mock
 
 from lib import case
-from lib.grid import Grid, Port
-from lib.waiting import wait_until
+from lib.grid import Grid, Port, program
+from lib.waiting import PATIENCE, wait_until
 from lib.wire import Connection
 
 
@@ -54,6 +56,32 @@ class Addresses(unittest.TestCase):
                     self.assertEqual(locate(connection, 1 - node)["addresses"]["address"], expected[1 - node])
                     self.assertNotIn("addresses", locate(connection, 2**32 - 2))
             self.assertIn(outside[0], grid.mcomp("--json", "config", "check").stdout.decode())
+
+    def test_commands_name_the_outside_address_if_only_that_responds(self) -> None:
+        """The client has the servers' file but is not in their network, as on the host of docker/production."""
+        self.enterContext(unittest.mock.patch.dict(os.environ))
+        with Grid(start=False, tls=True, snapd=True) as grid:
+            outside = f"127.0.0.1:{self.reserve_port()}"
+            set_outside(grid, 0, outside)
+            grid.start()
+            edit(grid, f":{grid.port()}", f":{self.reserve_port()}")
+            credentials = {key: value for key, value in os.environ.items() if key != "MCOMP_CA"}
+
+            def run(*arguments: str, timeout: str = "200ms", **variables: str) -> str:
+                command = [program("mcomp"), "--timeout", timeout, *arguments]
+                options = {"cwd": grid.path(""), "env": credentials | variables, "stderr": subprocess.STDOUT}
+                done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False, **options)
+                return " ".join(done.stdout.split())
+
+            for command in "status", "doctor", "top -n 1", "dict get d key", "snapshot list", "machine list":
+                with self.subTest(command):
+                    text = run(*command.split())
+                    self.assertIn(f"set MCOMP_URL=mcomp://{outside} and MCOMP_CA=", text)
+                    self.assertNotRegex(text, r"\bdown\b")
+            remedy = dict(re.findall(r"(MCOMP_\w+)=(\S+)", run("read", "0", "1")))
+            self.assertIn("1 of 1 nodes up", run("status", timeout=PATIENCE, **remedy))
+            grid.stop()
+            self.assertRegex(run("status"), "^(?!.*MCOMP_URL).*The grid is down")
 
     def test_outside_port_must_differ(self) -> None:
         with Grid(start=False, tls=False) as grid:
