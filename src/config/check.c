@@ -47,6 +47,7 @@ struct check {
     const struct reading *reading;
     struct problems *problems;
     enum check_for reader;
+    bool has_capitals; /* An unknown name has capital letters, so it may be one that seems to be missing. */
     struct given given[SCHEMA_KEYS];
     uint32_t section_line[SECTION_UNKNOWN]; /* of the first section of the kind; nodes aside */
     struct map_node map[GRID_NODES_MAX];
@@ -403,7 +404,7 @@ static void check_map(struct check *check)
                          "node %u is outside a grid of %u nodes (line %u: nodes = %u): number the nodes from 0 to %u, or correct nodes. To add it to a "
                          "grid that has data, write added_node %u instead", i, nodes, nodes_line, nodes, nodes - 1, i);
     }
-    if (nodes_known && check->reading->complete)
+    if (nodes_known && check->reading->complete && !check->has_capitals)
         check_missing_nodes(check, nodes, nodes_line);
     check_addresses(check);
 }
@@ -419,7 +420,7 @@ static void check_node_keys(struct check *check)
             has_address[node - check->map] = true;
     }
     for (uint32_t i = 0; i < GRID_NODES_MAX; i++) {
-        if (check->map[i].line && !has_address[i])
+        if (check->map[i].line && !has_address[i] && !check->has_capitals)
             problems_add(check->problems, check->map[i].line, "node %u has no address: add address = \"HOST:PORT\"", i);
     }
 }
@@ -441,12 +442,18 @@ static bool concerns(const struct check *check, enum schema_section section, con
     return false;
 }
 
+static bool has_capitals(const char *name)
+{
+    return strpbrk(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != NULL;
+}
+
 static void check_unknown_key(struct check *check, const struct setting *setting)
 {
     enum schema_section section = setting->section == IN_ROOT ? SECTION_ROOT : check->reading->sections[setting->section].kind;
     if (section == SECTION_UNKNOWN || !concerns(check, section, setting->name, false))
         return;
     char quoted[TEXT_QUOTE_BYTES], hint[ERR_TEXT_BYTES - TEXT_QUOTE_BYTES - 64];
+    check->has_capitals |= has_capitals(setting->name);
     text_quote(setting->name, quoted);
     if (section == SECTION_ROOT && schema_find_section(setting->name) != SECTION_UNKNOWN) {
         problems_add(check->problems, setting->name_line, "%s is a section: write %s { KEY = VALUE ... }", quoted,
@@ -465,6 +472,7 @@ static void check_unknown_section(struct check *check, const struct section *sec
     if (!concerns(check, SECTION_ROOT, section->name, true))
         return;
     char quoted[TEXT_QUOTE_BYTES], hint[ERR_TEXT_BYTES - TEXT_QUOTE_BYTES - 64];
+    check->has_capitals |= has_capitals(section->name);
     text_quote(section->name, quoted);
     if (schema_find_key(SECTION_ROOT, section->name))
         problems_add(check->problems, section->name_line, "%s needs a value: write %s = VALUE", quoted, section->name);
@@ -794,7 +802,7 @@ enum mcomp_status check_settings(struct config *config, const struct reading *re
     set_initial(check);
     check_map(check);
     check_node_keys(check);
-    if (reading->complete)
+    if (reading->complete && !check->has_capitals)
         check_missing_keys(check);
     check_sums(check);
     if (reader != CHECK_FOR_CLIENT) {
