@@ -627,15 +627,14 @@ class Rights(unittest.TestCase):
         self.assertRegex(hints["snapshots"], "^not checked: .*snapshots = true")
         self.assertIn("1 not checked", hints["dictionaries"])
         self.assertIn(b"not checked, nor queues and logs", self.mcomp("nobody", "doctor").stdout)
-        self.assertRegex(
-            self.mcomp("clerk", "top", "-n", "1").stdout,
-            rb"2 of 2 +not shown: needs the right monitor +not shown: needs the right snapshots",
-        )
+        top = self.mcomp("clerk", "top", "-n", "1").stdout
+        self.assertRegex(top, rb"2 of 2 +not shown: needs the right monitor +not shown: needs the right snapshots")
         self.assertTrue(json.loads(self.mcomp("clerk", "--json", "top", "-n", "1").stdout)["nodes"][0]["partial"])
         self.assertEqual(json.loads(self.mcomp("clerk", "--json", "status").stdout)[0]["snapshot"]["state"], "up")
         self.assertRegex(self.mcomp("clerk", "region", "list").stdout, rb"dict/secret .* unknown: no right to read")
         self.assertIn(b"other users' transactions are not shown", self.mcomp("clerk", "txn", "list").stderr)
         self.assertEqual(self.mcomp("watcher", "txn", "list").stderr, b"")
+        self.assertIn(b"may not take snapshots", self.mcomp("clerk", "snapshot", "now").stderr)
         for command in ("stats", "map"):
             self.assertEqual(self.mcomp("clerk", command).returncode, 1, "4 would mean that a node is unreachable")
 
