@@ -5,6 +5,7 @@ package mcomp
 import (
 	"context"
 	"regexp"
+	"strings"
 )
 
 // labelPattern tells labels from file names. The nodes check the details.
@@ -31,9 +32,9 @@ func (g *Grid) DeleteLabel(ctx context.Context, label string) error {
 	return err
 }
 
-// newLabel replaces invalid UTF-8, which could not be sent, with a character that the nodes refuse.
+// newLabel replaces invalid UTF-8 and NUL, which would not arrive unchanged, with a character that the nodes refuse.
 func newLabel(name string) *snapLabel {
-	return &snapLabel{Name: string([]rune(name))}
+	return &snapLabel{Name: strings.ReplaceAll(string([]rune(name)), "\x00", "\uFFFD")}
 }
 
 func newResolveRequest(label string) *snapRequest {

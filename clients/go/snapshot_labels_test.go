@@ -36,6 +36,9 @@ func TestSnapshotLabels(t *testing.T) {
 	if _, err = g.TakeLabeledSnapshot(ctx, "\xff"); !errors.Is(err, InvalidArgument) {
 		t.Error(err)
 	}
+	if err = g.DeleteLabel(ctx, "best\x00other"); !errors.Is(err, InvalidArgument) {
+		t.Error(err)
+	}
 	check(t, os.Remove(filepath.Join(filepath.Dir(shared.Config), "snapshots", taken.Name)))
 	files, _, err := g.Snapshots(ctx)
 	check(t, err)

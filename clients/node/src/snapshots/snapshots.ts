@@ -20,9 +20,10 @@ const REBUILD_POLL_MS = 50; // interval between polls while a node rebuilds a pa
 /** Tells labels from file names. The nodes check the details. */
 export const isLabel = (text: string): boolean => /^([\w.-]+:)?[A-Za-z][\w-]*$/.test(text);
 
-/** Returns the label. Errors: TypeError. */
+/** Returns the label. Errors: TypeError; INVALID_ARGUMENT for a NUL, at which the nodes would cut it. */
 export function checkLabel(label: unknown): string {
     if (typeof label !== "string") throw new TypeError(`a label is a string, and not of type ${typeof label}`);
+    if (label.includes("\0")) throw new McompError({status: "INVALID_ARGUMENT", text: "a label must not contain NUL"});
     return label;
 }
 

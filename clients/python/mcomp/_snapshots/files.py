@@ -94,6 +94,12 @@ async def _find_leader(options: Options, seconds: float | None) -> int:
     raise first
 
 
+def _check_label(label: str | None) -> None:
+    """Refuses a NUL, at which the nodes would cut the label."""
+    if isinstance(label, str) and "\0" in label:
+        raise InvalidArgument("a label must not contain NUL")
+
+
 async def _request_snapshot(conn: DaemonConnection, label: str | None, seconds: float | None) -> Any:
     """Returns the response to TakeSnapshot. While waiting, checks on a second connection that the leader is alive."""
     async with DaemonConnection(conn.options, conn.node) as check_conn:
@@ -107,6 +113,7 @@ async def _request_snapshot(conn: DaemonConnection, label: str | None, seconds: 
 
 async def take_snapshot(options: Options, timeout: float, label: str | None = None) -> SnapshotFile:
     """Has the leader take a snapshot, following redirects and failovers."""
+    _check_label(label)
     seconds, node = asyncio_timeout(timeout), None
     for redirects in range(REDIRECTS_MAX + 1):
         if node is None:
@@ -135,6 +142,7 @@ async def take_snapshot(options: Options, timeout: float, label: str | None = No
 
 async def request_label(options: Options, kind: str, label: str, timeout: float) -> str:
     """Sends "resolve_label" or "delete_label" to the first node that can handle it. Returns the name of the file."""
+    _check_label(label)
     errors: list[Error] = []
     for node in range(options.config.total_nodes):
         async with DaemonConnection(options, node) as conn:
