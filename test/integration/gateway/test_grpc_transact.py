@@ -538,6 +538,27 @@ class IdempotencyKeys(SharedGrid):
         )
 
 
+class FullGrid(GatewayCase):
+    def test_a_key_without_space_for_its_outcome_is_refused_until_older_ones_are_gone(self):
+        with Grid(segment_size="4MiB") as grid, Client(grid) as client:
+
+            def add(number):
+                key = {"dictionary": "outcomes", "key": f"{number:01000}"}
+                return client.Transact(operations=[op("fetch_add", region="sum", delta=1)], idempotency_key=key)
+
+            client.CreateResource(name="sum", size_bytes=4 * MIB - 640 * 1024, region={})
+            with contextlib.suppress(grpc.RpcError):
+                for count in itertools.count():
+                    add(count)
+            text = "^idempotency_key: no space for the outcome.*ttl_ms.*outcomes is full"
+            self.assert_refused(Status.RESOURCE_EXHAUSTED, text, add, number=count)
+            self.assertEqual(client.Read(region="sum", length=8).data, word(count))
+            self.assertTrue(add(0).duplicate)
+            for number in range(count):
+                client.Delete(dictionary="outcomes", key=f"{number:01000}")
+            self.assertEqual(add(count).results[0].fetch_add.previous, count)
+
+
 class Outage(GatewayCase):
     def test_outcomes_are_truthful_while_a_node_hangs(self):
         """Without a deadline of the caller, the gateway answers after 10 s."""

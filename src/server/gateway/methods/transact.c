@@ -23,6 +23,7 @@
 #include "server/gateway/methods/transaction.h"
 
 #define TTL_MS_DEFAULT 600000
+#define NO_SPACE_TEXT "idempotency_key: no space for the outcome: retry when older ones have expired, or lower ttl_ms: "
 
 /* ---- the record ----
  *
@@ -134,6 +135,7 @@ struct keyed_call {
     uint8_t record[RECORD_ACTUAL_AT + RECORD_ACTUAL_BYTES_MAX];
     bool stores_failure;
     bool may_be_applied;
+    bool is_opening_record; /* see transaction_args */
     /* the answer if there turns out to be no record; its status is OK if the key was found to exist */
     struct mcomp_error error;
 };
@@ -213,7 +215,9 @@ static void on_transaction_done(void *arg, const struct rpc_result *result)
         start_transaction(call, response->failed_condition);
         return;
     }
-    set_error(call, response ? MCOMP_OK : result->status, "", response ? "" : result->message);
+    bool lacks_space = !response && result->status == MCOMP_RESOURCE_EXHAUSTED && call->is_opening_record;
+    set_error(call, response ? MCOMP_OK : result->status, lacks_space ? NO_SPACE_TEXT : "",
+              response ? "" : result->message);
     call->may_be_applied = !response && !result->not_applied;
     if (rpc_start_nested(call->rpc, handle_get, &call->get.base, on_record_read, call))
         return;
@@ -239,6 +243,7 @@ static void start_transaction(struct keyed_call *call, const Mcomp__Api__V1__Fai
     call->args = (struct transaction_args){.operations = call->request->operations,
                                            .count = failed ? 0 : call->request->n_operations,
                                            .record = &call->put,
+                                           .is_opening_record = &call->is_opening_record,
                                            .responder = call->rpc,
                                            .done = respond};
     if (!rpc_start_nested(call->rpc, handle_keyed_transaction, &call->put.base, on_transaction_done, call))

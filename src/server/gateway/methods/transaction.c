@@ -355,12 +355,20 @@ static void refuse_cache(struct transaction *t, struct target *target)
     prepare(t);
 }
 
+static void set_opening(struct transaction *t, struct target *target)
+{
+    t->opening = target;
+    if (t->args.record)
+        *t->args.is_opening_record = target == t->operations[t->args.count].target;
+}
+
 static void on_target_open(void *arg, struct resource *resource)
 {
     struct transaction *t = arg;
     struct target *target = t->opening;
     target->resource = resource;
     target->is_stale = false;
+    set_opening(t, NULL);
     if (!resource)
         report_failed_condition(t, target->first, NULL);
     else if (t->args.record && target == t->operations[t->args.count].target && resource->dict->cache)
@@ -383,7 +391,7 @@ static void prepare(void *arg)
     for (struct target *target = t->targets; target < t->targets + t->target_count; target++) {
         if (target->resource && !target->is_stale)
             continue;
-        t->opening = target;
+        set_opening(t, target);
         if (target->resource)
             resource_refresh(t->rpc, target->resource, target->create, on_target_open, t);
         else

@@ -14,6 +14,7 @@ struct transaction_args {
     /** An idempotency record to store with the operations, or NULL. It is a put with if_absent, in a dictionary that
      *  must not be a cache. It has no result. If its key exists, the failed condition has the index `count`. */
     const Mcomp__Api__V1__PutRequest *record;
+    bool *is_opening_record; /* with `record`: true while its dictionary is being opened, created or grown */
 
     /* if the call is nested: the call that will send the results, and must reserve memory for them */
     struct rpc *responder;
