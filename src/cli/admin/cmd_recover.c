@@ -313,13 +313,13 @@ static void explain_name_tables(const struct grid_state *state)
 {
     uint32_t missing = 0;
     printf(
-        "Another node's regions keep their names if it can report\nthem. It forgets them when it restarts, so do not restart any node first.\n");
+        "Another node's regions keep their names if it can report\nthem. It forgets them in a reboot, so do not reboot any machine first.\n");
     for (uint32_t i = 0; i < state->count; i++) {
         if (state->nodes[i].health == NODE_UNREACHABLE)
             printf("warning: node %" PRIu32 " cannot report its regions, because it does not answer\n", i);
         else if (state->nodes[i].health == NODE_SERVING && lacks_name_table(state, i))
             printf("warning: node %" PRIu32
-                   " cannot report its regions, probably because it has restarted or been taken over since the loss\n",
+                   " cannot report its regions, probably because it was rebooted or upgraded since the loss\n",
                    i);
         else
             continue;

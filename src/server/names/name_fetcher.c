@@ -81,6 +81,19 @@ struct fetch_start {
 
 /* ---- replacing the table ---- */
 
+/** Returns the listing that tells a recovery who owns the node's memory, or NULL if there is none. */
+static const struct region_listing *get_listing_locked(const struct name_fetcher *fetcher)
+{
+    bool has_table = fetcher->table && !fetcher->is_discarded && fetcher->is_for_patterns;
+    const struct region_listing *listing = has_table ? &fetcher->table->listing : &fetcher->inherited;
+    return listing->version ? listing : NULL;
+}
+
+static void save_listing_locked(const struct name_fetcher *fetcher)
+{
+    saved_table_update(fetcher->options.node, get_listing_locked(fetcher));
+}
+
 /** Returns true if the region's memory no longer belongs to it. Data that was merely named stays as it is, unless users
  *  had rights to it by that name. */
 static bool is_vacated(const struct listed_region *region, const struct name_table *after)
@@ -138,6 +151,7 @@ static bool publish(struct name_fetcher *fetcher, struct name_table *table, cons
         fetcher->table_epoch = start->region_epoch;
         fetcher->unanswered_ns = 0;
         atomic_store(&fetcher->published, start->has_patterns ? table : NULL);
+        save_listing_locked(fetcher);
     }
     pthread_mutex_unlock(&fetcher->lock);
     if (table == old)
@@ -377,9 +391,8 @@ const struct name_table *name_fetcher_lock_table(struct name_fetcher *fetcher)
 
 const struct region_listing *name_fetcher_lock_listing(struct name_fetcher *fetcher)
 {
-    const struct name_table *table = name_fetcher_lock_table(fetcher);
-    const struct region_listing *listing = table ? &table->listing : &fetcher->inherited;
-    return listing->version ? listing : NULL;
+    pthread_mutex_lock(&fetcher->lock);
+    return get_listing_locked(fetcher);
 }
 
 const struct name_table *name_fetcher_lock_any_table(struct name_fetcher *fetcher)
@@ -503,6 +516,7 @@ void name_fetcher_discard(struct name_fetcher *fetcher)
     atomic_store(&fetcher->published, NULL);
     region_listing_free(&fetcher->inherited);
     fetcher->is_discarded = true;
+    save_listing_locked(fetcher);
     fetcher->is_unreachable = false;
     fetcher->memory_id++;
     set_overdue_locked(fetcher, 0);
@@ -531,9 +545,9 @@ struct name_fetcher *name_fetcher_open(const struct name_fetcher_options *option
     fetcher->may_have_old_regions = !segment.created || segment.restoring || node->journal || node->config->copies > 1;
     random_fill(&fetcher->memory_id, sizeof fetcher->memory_id);
     /* Only with patterns does each reuse of memory wait for a fetch, which replaces the inherited table. */
-    fetcher->is_active = saved_table_take(node, &fetcher->inherited) && rights_use_patterns();
+    fetcher->is_active = rights_use_patterns() && saved_table_load(node, &fetcher->inherited);
     if (!fetcher->is_active)
-        region_listing_free(&fetcher->inherited);
+        saved_table_remove(node->segment);
     pthread_mutex_init(&fetcher->lock, NULL);
     clock_cond_init(&fetcher->changed);
     return fetcher;
@@ -565,10 +579,7 @@ void name_fetcher_free(struct name_fetcher *fetcher)
 {
     if (!fetcher)
         return;
-    const struct region_listing *listing = name_fetcher_lock_listing(fetcher);
-    if (listing)
-        saved_table_write(fetcher->options.node, listing);
-    name_fetcher_unlock_table(fetcher);
+    save_listing_locked(fetcher); /* The server may be stopping because its files in /dev/shm were deleted. */
     region_listing_free(&fetcher->inherited);
     name_table_free(fetcher->table);
     pthread_cond_destroy(&fetcher->changed);

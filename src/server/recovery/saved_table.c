@@ -2,18 +2,23 @@
 #include "server/recovery/saved_table.h"
 
 #include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
 #include "core/regions/directory.h"
 #include "server/names/local_directory.h"
-#include "server/recovery/state_file.h"
+#include "storage/segment/object.h"
+#include "storage/segment/segment.h"
 
-/** The file never leaves its machine, so it has the machine's byte order. */
+/** The file has the machine's byte order, like the segment. A primary sends it to its backup as it is. */
 struct table_file {
     uint64_t checksum; /* The CRC-32C of all further bytes. */
-    uint64_t segment_id, attach_count, version;
+    uint64_t version;
     uint32_t directory_slots, count;
     struct stored_region {
         uint64_t slot;
@@ -32,45 +37,103 @@ static uint32_t compute_checksum(const struct table_file *file)
                   count_file_bytes(file->count) - sizeof file->checksum);
 }
 
-/** Returns NULL if this node saves no table. */
-static const char *format_path(char path[STATE_PATH_BYTES], const struct node *node)
+/* ---- the file's bytes ---- */
+
+static const char *format_name(char name[NAME_MAX], const struct segment *segment)
 {
-    if (node->config->copies > 1 || node_holds_directory(node))
-        return NULL;
-    return state_file_names_path(path, node->config->state, node->config->grid, node->number);
+    snprintf(name, NAME_MAX, "%s" OBJECT_NAMES, segment_object_name(segment));
+    return name;
 }
 
-void saved_table_write(const struct node *node, const struct region_listing *listing)
+/** Opens the file, and sets *length to its size. Returns -1 on failure, and if it belongs to another user. */
+static int open_file(const struct segment *segment, int flags, size_t *length)
 {
-    char path[STATE_PATH_BYTES];
-    const struct segment_info segment = segment_info(node->segment);
-    struct table_file *file = format_path(path, node) ? malloc(count_file_bytes(listing->count)) : NULL;
+    char name[NAME_MAX];
+    struct stat st;
+    int fd = shm_open(format_name(name, segment), flags | O_NONBLOCK | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -1;
+    if (fstat(fd, &st) != 0 || st.st_uid != geteuid() || (size_t)st.st_size > count_file_bytes(REGION_SLOTS_MAX)) {
+        close(fd);
+        return -1;
+    }
+    *length = (size_t)st.st_size;
+    return fd;
+}
+
+void *saved_table_read_bytes(const struct segment *segment, size_t *length)
+{
+    int fd = open_file(segment, O_RDONLY, length);
+    if (fd < 0)
+        return NULL;
+    void *bytes = *length ? malloc(*length) : NULL;
+    if (bytes && read(fd, bytes, *length) != (ssize_t)*length) {
+        free(bytes);
+        bytes = NULL;
+    }
+    close(fd);
+    return bytes;
+}
+
+void saved_table_remove(struct segment *segment)
+{
+    char name[NAME_MAX];
+    segment_set_names_version(segment, 0);
+    (void)shm_unlink(format_name(name, segment));
+}
+
+void saved_table_write_bytes(struct segment *segment, uint64_t version, uint64_t offset, const void *bytes,
+                             size_t length)
+{
+    size_t size;
+    if (offset == 0)
+        saved_table_remove(segment);
+    int fd = length ? open_file(segment, offset == 0 ? O_WRONLY | O_CREAT | O_EXCL : O_WRONLY, &size) : -1;
+    if (fd < 0)
+        return;
+    if (size == offset && pwrite(fd, bytes, length, (off_t)offset) == (ssize_t)length)
+        segment_set_names_version(segment, version);
+    else
+        saved_table_remove(segment);
+    close(fd);
+}
+
+/* ---- listings ---- */
+
+static bool is_saved(const struct segment *segment, const struct region_listing *listing)
+{
+    size_t length;
+    int fd = segment_names_version(segment) == listing->version ? open_file(segment, O_RDONLY, &length) : -1;
+    if (fd >= 0)
+        close(fd);
+    return fd >= 0;
+}
+
+void saved_table_update(const struct node *node, const struct region_listing *listing)
+{
+    if (listing && is_saved(node->segment, listing))
+        return;
+    if (segment_names_version(node->segment) != 0)
+        saved_table_remove(node->segment);
+    struct table_file *file = listing && !node_holds_directory(node) ? malloc(count_file_bytes(listing->count)) : NULL;
     if (!file)
         return;
-    *file = (struct table_file){.segment_id = segment.id,
-                                .attach_count = segment.attach_count,
-                                .version = listing->version,
-                                .directory_slots = listing->directory_slots,
-                                .count = (uint32_t)listing->count};
+    *file = (struct table_file){
+        .version = listing->version, .directory_slots = listing->directory_slots, .count = (uint32_t)listing->count};
     for (size_t i = 0; i < listing->count; i++) {
         file->region[i].slot = listing->region[i].entry.slot;
         region_entry_encode(&listing->region[i].entry, file->region[i].entry);
     }
     file->checksum = compute_checksum(file);
-    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd >= 0) {
-        (void)!write(fd, file, count_file_bytes(listing->count));
-        close(fd);
-    }
+    saved_table_write_bytes(node->segment, listing->version, 0, file, count_file_bytes(listing->count));
     free(file);
 }
 
-static bool is_valid(const struct node *node, const struct table_file *file, size_t bytes)
+static bool is_valid(const struct segment *segment, const struct table_file *file, size_t length)
 {
-    const struct segment_info segment = segment_info(node->segment);
-    return bytes >= sizeof *file && bytes == count_file_bytes(file->count) &&
-           file->checksum == compute_checksum(file) && file->segment_id == segment.id &&
-           file->attach_count + 1 == segment.attach_count && !segment.restoring;
+    return length >= sizeof *file && length == count_file_bytes(file->count) &&
+           file->checksum == compute_checksum(file) && file->version == segment_names_version(segment) &&
+           !segment_info(segment).restoring;
 }
 
 static bool decode_listing(const struct node *node, const struct table_file *file, struct region_listing *listing)
@@ -92,17 +155,11 @@ static bool decode_listing(const struct node *node, const struct table_file *fil
     return is_decoded;
 }
 
-bool saved_table_take(const struct node *node, struct region_listing *listing)
+bool saved_table_load(const struct node *node, struct region_listing *listing)
 {
-    char path[STATE_PATH_BYTES];
-    int fd = format_path(path, node) ? open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
-    if (fd < 0)
-        return false;
-    struct table_file *file = malloc(count_file_bytes(REGION_SLOTS_MAX));
-    ssize_t bytes = file ? read(fd, file, count_file_bytes(REGION_SLOTS_MAX)) : -1;
-    close(fd);
-    (void)unlink(path);
-    bool is_loaded = bytes > 0 && is_valid(node, file, (size_t)bytes) && decode_listing(node, file, listing);
+    size_t length;
+    struct table_file *file = saved_table_read_bytes(node->segment, &length);
+    bool is_loaded = file && is_valid(node->segment, file, length) && decode_listing(node, file, listing);
     free(file);
     return is_loaded;
 }

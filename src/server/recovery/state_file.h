@@ -91,8 +91,7 @@ bool state_file_has_reset_marker(const struct config *config, uint32_t node);
 /** Removes the marker of a reset, if there is one. Best effort. */
 void state_file_remove_reset_marker(const char *directory, const char *grid, uint32_t node);
 
-/** Formats the path of the saved region directory (name_saver.h), or of another node's name table (saved_table.h), into
- * `path` and returns it. */
+/** Formats the path of the saved region directory (name_saver.h) into `path` and returns it. */
 const char *state_file_names_path(char path[STATE_PATH_BYTES], const char *directory, const char *grid, uint32_t node);
 
 /** Formats the path of the record of the journal's last sync (sync_record.h) into `path` and returns it. */

@@ -393,7 +393,7 @@ static void check_progress(struct primary *primary)
     }
     uint64_t reached = DEFECT(BACKUP_UNSYNCED) ? primary->sender.partner.applied : stored_position(primary);
     if (atomic_load(&primary->mode) == PARTNER_HOLDING && reached >= primary->hold_at &&
-        is_partner_journal_ready(primary))
+        is_partner_journal_ready(primary) && record_sender_has_delivered_names(&primary->sender))
         propose_backup(primary);
 }
 

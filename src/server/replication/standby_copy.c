@@ -8,6 +8,7 @@
 #include "base/test_defects.h"
 #include "config/addresses.h"
 #include "server/journal/follower.h"
+#include "server/recovery/saved_table.h"
 #include "server/replication/backup.h"
 
 struct standby_copy standby_copy_describe(const struct backup *backup)
@@ -34,6 +35,9 @@ enum mcomp_status standby_copy_accept(struct backup *backup, struct err *err)
                        "the node's other process has no older copy that it could serve now: see 'mcomp copies'");
     if (!journal_writer_set_flag(writer, JOURNAL_FLAG_STALE, true))
         return err_set(err, MCOMP_ABORTED, "the disk of the node's other process has not answered yet");
+    /* A copy that was catching up may have a name table that is newer than its data. */
+    if (backup->segment)
+        saved_table_remove(backup->segment);
     return MCOMP_OK;
 }
 

@@ -14,6 +14,7 @@
 #define OBJECT_NAME_BYTES (GRID_NAME_BYTES_MAX + 32u)
 #define OBJECT_PRESERVED ".preserved" /* ends the name of the object with the preserved pages */
 #define OBJECT_RECORDS ".records"     /* … with the records of transactions that find no room in the segment */
+#define OBJECT_NAMES ".names"         /* … with the saved name table */
 #define OBJECT_LOCK ".lock"           /* … that has no bytes, only the lock by which servers exclude each other */
 
 /** One object, open and locked for as long as the process lives or until object_close. One thread at a time. */

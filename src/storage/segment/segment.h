@@ -185,6 +185,14 @@ bool segment_is_viewed(const struct segment *segment, uint64_t offset, uint64_t 
 uint64_t segment_region_epoch(const struct segment *segment);
 void segment_renew_region_epoch(const struct segment *segment);
 
+/** Returns the name of the shared-memory object, for shm_open(). */
+const char *segment_object_name(const struct segment *segment);
+
+/** Returns the version of the saved name table that tells who owns the segment's data, or 0 if none does. The version outlasts the server. A restore, a
+ *  replay and a server of an older release reset it. Any thread. */
+uint64_t segment_names_version(const struct segment *segment);
+void segment_set_names_version(struct segment *segment, uint64_t version);
+
 /* ---- operations ----
  * Any thread; ranges must lie inside the segment (asserted: the caller has checked). Each is atomic against all others: it takes
  * effect at one instant, readers of the range see all of it or nothing, and after a crash of the process it is wholly there or wholly

@@ -12,11 +12,11 @@ from pathlib import Path
 
 from lib import case
 from lib.durable import DurableGrid
-from lib.grid import program
+from lib.grid import SHARED_MEMORY, program
 from lib.journaled import Journaled
 from lib.memory_loss import lose_memory
 from lib.names import NamesGrid
-from lib.replicated import HOME
+from lib.replicated import HOME, SECOND, ReplicatedGrid
 from lib.snapshots import take
 from lib.waiting import wait_until
 
@@ -44,6 +44,10 @@ class NamesJournaled(NamesGrid, Journaled):
 
 
 class NamesDurable(NamesGrid, DurableGrid):
+    pass
+
+
+class NamesReplicated(NamesGrid, ReplicatedGrid):
     pass
 
 
@@ -176,6 +180,32 @@ class TwoCopies(unittest.TestCase):
             self.assertIn("kept:", subprocess.run(salvage, capture_output=True, text=True, check=True).stdout)
 
 
+class TwoCopiesWithoutDirectory(RecoveryTestCase):
+    def test_the_table_outlasts_takeovers_and_restarts(self):
+        grid = self.grid = self.enterContext(NamesReplicated(USERS, nodes=3, segment_size=K, snapd=True))
+        address = self.create("shop:old", 64 * KIB)
+        self.create("shop:stays", 64 * KIB, 1)
+        grid.mcomp("snapshot", "now")
+        self.drop("shop:old")
+        self.assertEqual(self.create("pay:new", 64 * KIB), address)
+        machines = [grid.machine_of(2, side) for side in (HOME, SECOND)]  # One of them also has node 0's primary.
+        grid.cut_power(*machines)
+        processes = [process for machine in machines for process in grid.processes_of(machine)]
+        grid.start_processes(*processes)
+        grid.start_snapshot_processes(*processes)
+        grid.kill_process(1, HOME, signal.SIGTERM)
+        grid.processes[1, HOME].wait()
+        grid.start_processes((1, HOME))
+        wait_until(lambda: b"the data of the snapshot" in grid.mcomp("recover", check=False).stdout)
+        self.assertNotIn(b"could not report", grid.mcomp("recover", "--yes", "snapshot").stderr)
+        self.assertEqual(
+            {name: region["suspect"] for name, region in self.regions().items()},
+            {"pay:new": False, "shop:stays": False},
+        )
+        self.assertEqual(self.read("pay:new"), self.marked("pay:new", 64 * KIB))
+        self.assert_denied("shop", "read", address, 8)
+
+
 class DirectoryNode(RecoveryTestCase):
     def reuse_after_snapshot(self):
         """Leaves a snapshot whose directory has shop:old where pay:new is now. Returns that address."""
@@ -220,9 +250,13 @@ class DirectoryNode(RecoveryTestCase):
         )
         self.grid.mcomp_as("shop", "write", host, stdin=bytes(page))
 
-    def lose_directory_and_table(self):
+    def saved_table(self):
+        return Path(f"{SHARED_MEMORY}/mcomp.{self.grid.name}.0.names")
+
+    def lose_directory_and_table(self, replacement=b""):
         lose_memory(self.grid, DIRECTORY_NODE)
         self.grid.kill(0)
+        self.saved_table().write_bytes(replacement)
         self.grid.restart(0)
         self.grid.start(DIRECTORY_NODE)
         if self.grid.snapd:
@@ -253,12 +287,12 @@ class DirectoryNode(RecoveryTestCase):
         with self.grid.connect_as("root", DIRECTORY_NODE) as node:  # an operator may ask only for a node's own table
             self.assertEqual(node.call("list_regions")["status"], "PERMISSION_DENIED")
 
-    def test_the_table_outlasts_clean_restarts(self):
+    def test_the_table_outlasts_restarts_and_crashes(self):
         self.open_grid()
         address = self.reuse_after_snapshot()
         self.lose(DIRECTORY_NODE)
-        for _ in range(2):
-            self.grid.kill(0, signal.SIGTERM)
+        for number in (signal.SIGKILL, signal.SIGTERM, signal.SIGKILL):
+            self.grid.kill(0, number)
             self.grid.start(0)
         self.assertEqual(self.recover(), "")
         self.assertEqual(
@@ -268,16 +302,12 @@ class DirectoryNode(RecoveryTestCase):
         self.assertEqual(self.read("pay:new"), self.marked("pay:new", 64 * KIB))
         self.assert_denied("shop", "read", address, 8)
 
-    def test_a_saved_table_is_only_for_the_next_server(self):
+    def test_an_outdated_saved_table_is_ignored(self):
         self.open_grid()
         self.create("shop:first", 64 * KIB)
-        self.grid.kill(0, signal.SIGTERM)
-        path = next(Path(self.grid.config).parent.rglob("*.0.names"))
-        stale = path.read_bytes()
-        self.grid.start(0)
+        stale = self.saved_table().read_bytes()
         self.reuse_after_snapshot()
-        path.write_bytes(stale)
-        self.lose_directory_and_table()
+        self.lose_directory_and_table(stale)
         self.assertIn("node 0 could not report its regions", self.recover())
 
     def test_without_a_table_the_regions_are_suspect(self):

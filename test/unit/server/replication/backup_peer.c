@@ -10,6 +10,7 @@
 #include "copies.pb-c.h"
 #include "storage/segment/changes/changes.h"
 #include "net/wire/wire.h"
+#include "server/recovery/saved_table.h"
 
 #define STRIPES_MAX 64u
 
@@ -40,6 +41,9 @@ static void handle_request(struct peer *peer, const Mcomp__Copies__V1__Request *
         segment_follow(peer->copy, records->reign, records->first);
         atomic_fetch_add(&peer->resyncs, 1);
     }
+    const Mcomp__Copies__V1__NameTablePiece *piece = records->name_table;
+    if (piece)
+        saved_table_write_bytes(peer->copy, piece->version, piece->offset, piece->data.data, piece->data.len);
     if (records->records.len > 0)
         MC_ASSERT(segment_apply(peer->copy, records->reign, records->first, records->records.data, records->records.len,
                                 &err) == MCOMP_OK);

@@ -8,6 +8,7 @@
 
 #include "backup_peer.h"
 #include "base/clock.h"
+#include "server/recovery/saved_table.h"
 #include "server/replication/comparer.h"
 #include "server/replication/record_sender.h"
 #include "server/request/feed.h"
@@ -171,15 +172,41 @@ static void new_connection_is_measured_again(void **state)
     assert_int_equal(count_sent_at_once(env, 4, SLOW_NS), 4);
 }
 
+static void name_table_arrives_before_the_next_confirmation(void **state)
+{
+    static uint8_t table[600000]; /* several messages */
+    struct env *env = *state;
+    size_t length;
+    for (size_t i = 0; i < sizeof table; i++)
+        table[i] = (uint8_t)(i % 251);
+    connect_sender(env, FAST_NS);
+    saved_table_write_bytes(env->fixture->segment, 7, 0, table, sizeof table);
+    assert_false(record_sender_has_delivered_names(&env->sender));
+    (void)record_sender_send(&env->sender, 1);
+    while (env->confirmed == 0)
+        ev_run(env->loop, EVRUN_ONCE);
+    assert_true(record_sender_has_delivered_names(&env->sender));
+    assert_int_equal(segment_names_version(env->copy), 7);
+    uint8_t *received = saved_table_read_bytes(env->copy, &length);
+    assert_int_equal(length, sizeof table);
+    assert_memory_equal(received, table, length);
+    free(received);
+
+    saved_table_remove(env->fixture->segment);
+    (void)record_sender_send(&env->sender, 2);
+    finish_round_trip(env, FAST_NS);
+    assert_int_equal(segment_names_version(env->copy), 0);
+    assert_null(saved_table_read_bytes(env->copy, &length));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(slow_link_sends_concurrent_requests_at_once),
-        TEST(very_slow_link_keeps_the_limit_of_messages),
-        TEST(fast_link_lets_requests_share_a_message),
-        TEST(new_connection_is_measured_again),
+        TEST(slow_link_sends_concurrent_requests_at_once),     TEST(very_slow_link_keeps_the_limit_of_messages),
+        TEST(fast_link_lets_requests_share_a_message),         TEST(new_connection_is_measured_again),
+        TEST(name_table_arrives_before_the_next_confirmation),
     };
     return cmocka_run_group_tests_name("server-record-sender", tests, NULL, NULL);
 }
