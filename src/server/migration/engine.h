@@ -34,6 +34,8 @@ struct migration_context {
     struct peer_silence {
         /* the node counts as down until retry_ns; pause_ns is 0 if it responded last time */
         uint64_t retry_ns, pause_ns;
+        uint32_t failed_timeout_ms; /* timeout of the last probe if that failed; otherwise 0 */
+        uint32_t next_timeout_ms;   /* the next probe gets at least this long */
     } silence[GRID_NODES_MAX];
     uint64_t unused_target_ns; /* creation time of this thread's last target, or 0 once a cutover to it was attempted */
     struct vacated_region {

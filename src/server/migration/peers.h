@@ -9,7 +9,7 @@
  *  hangs. After a failure, fails without asking for some seconds. Errors: UNAVAILABLE. */
 MUST_CHECK enum mcomp_status peers_probe(struct migration_context *context, uint64_t address);
 
-/** Makes peers_probe() ask all nodes again. */
+/** Makes peers_probe() ask all nodes again, and wait longer for those that have failed, since they may only be slow. */
 void peers_retry_now(struct migration_context *context);
 
 #endif

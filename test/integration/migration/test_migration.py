@@ -12,6 +12,7 @@ from lib import case, txn, wire
 from lib.grid import Grid
 from lib.names import RELOADED
 from lib.python_client import mcomp
+from lib.relay import Relay
 from lib.snapshots import crc32c, directory, files, take
 from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, idle, wait_until
@@ -356,6 +357,28 @@ class Interruptions(MigrationTestCase):
         ):
             response = self.call(0, operation, restore_id=7, **more)
             self.assertEqual(response["status"], "OK", response)
+
+
+class SlowNode(unittest.TestCase):
+    def test_a_node_that_always_responds_late_becomes_a_target(self):
+        def delay_probes(body):
+            if any(wire.SCHEMA["Request"][number][0] == "status" for number, _, _ in wire.fields_of(body)):
+                idle(0.3)
+            return body
+
+        with Grid(nodes=2, segment_size=4 * MIB, tls=False) as grid:
+            client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S, strict_names=False))
+            client.create_region("dict/values", 256 * KIB, node=1, alignment=64 * KIB)
+            client.create_region("ballast", 3 * MIB + 384 * KIB, node=1)
+            with Relay(grid, delay_probes):
+                grid.kill(1, signal.SIGTERM)
+                grid.start(1)
+                values = client.dict("values")
+                for key in range(100):
+                    values[str(key)] = VALUE["data"]
+                self.assertEqual(len(values), 100)
+            self.assertIn("on node 0", grid.servers[1].log())
+            client.close()
 
 
 class Following(MigrationTestCase):
