@@ -208,6 +208,10 @@ void conn_complete_request(struct conn *conn, struct retained_request *retained)
         conn_wait(conn, retained);
         return;
     }
+    if (retained->paced.delays_reply) {
+        pacing_delay_reply(conn->io->server->node.pacing, request_free_body(retained));
+        return;
+    }
     if (retained->vote.generation)
         txn_sessions_announce_prepare(conn->io->server->node.sessions, &retained->vote, false);
     if (!retained->is_counted && conn->state != CONN_DEAD) {

@@ -4,7 +4,8 @@
  *  A request that needs more slots than the budget (storage/segment/capture/budget.h) has left waits in a FIFO. It has
  *  not started, so it holds no lock. It does not count as in flight either, so later requests of its connection pass
  *  it. No call may fail because of pacing: a request that has waited as long as it can afford runs beyond the budget,
- *  and the snapshot may fail instead. See "Pacing" in docs/internals/snapshots.md.
+ *  and the snapshot may fail instead. A request also runs early if the FIFO takes too much memory. Its reply then waits
+ *  in its place, or its client would go on writing at full speed. See "Pacing" in docs/internals/snapshots.md.
  *
  *  core/snapshot/pace.h makes the decisions, and this module runs them on a thread. Requests join it through
  * admission.h. Thread-safe. */
@@ -38,6 +39,7 @@ struct paced_request {
     uint32_t promised_slots;   /* Its part of pacing.promised_slots. */
     bool is_admitted;          /* Its current attempt does not wait for slots. */
     bool is_overdue;           /* It runs beyond the budget. */
+    bool delays_reply;         /* It runs only to free its memory, so pass it to pacing_delay_reply() afterwards. */
 };
 
 /** Starts the thread, and sets node->pacing. Errors: RESOURCE_EXHAUSTED. */
@@ -70,6 +72,10 @@ bool pacing_is_overdrawn(const struct node *node);
 
 /** Takes ownership of a request that must wait as WAIT_SLOTS. `call` belongs to its connection. I/O thread only. */
 void pacing_add(struct pacing *pacing, struct retained_request *retained, struct pace_call *call);
+
+/** Takes ownership of a request from request_free_body(), and runs its task once the budget is no longer overdrawn, or
+ *  the request can wait no longer. I/O thread only. */
+void pacing_delay_reply(struct pacing *pacing, struct retained_request *retained);
 
 /** Reports a request that has just joined the wait list as WAIT_MIGRATION, by its times. Accepts NULL. */
 void pacing_report_migration_wait(struct pacing *pacing, uint64_t received_ns, uint64_t deadline_ns);

@@ -25,16 +25,16 @@ PREPARED, ADD, INT64 = 2, 1, 4
 
 
 class Pacing(JobQueueTestCase):
-    def start(self, setting="", nodes=1):
+    def start(self, setting="", nodes=1, server=""):
         self.metrics = self.enterContext(contextlib.closing(Port()))
         settings = f"interval = 0 preserve_limit = {SLOTS * PAGE} {setting}"
         arguments = [f"--metrics-port={self.metrics.number}"] if nodes == 1 else []
-        self.open(segment_size=K, nodes=nodes, snapd=True, snapshot=settings, arguments=arguments)
+        self.open(segment_size=K, nodes=nodes, snapd=True, snapshot=settings, arguments=arguments, server=server)
         self.nodes = nodes
         self.leader = self.enterContext(Exchange(self.grid))
         self.rounds = itertools.count(1 << 8, 1 << 8)
-        for address in range(DATA, K, MIB):
-            self.call_ok("write", address=address, data=os.urandom(MIB))
+        for address in range(DATA, K, BUDGET * PAGE):
+            self.call_ok("write", address=address, data=os.urandom(BUDGET * PAGE))
 
     def cut(self):
         def attempt():
@@ -85,6 +85,24 @@ class Pacing(JobQueueTestCase):
             self.assertEqual(self.connection.receive()["id"], late)
             with timing():
                 self.assertGreater(status(self.grid)["part"]["paced_ns"], 0)
+
+        self.repeat(check)
+
+    def test_reply_waits_for_a_write_that_the_buffers_cannot_hold(self):
+        """Otherwise its client would send the next one at once, until preserve_limit is exhausted."""
+        self.start(server=f"max_message = {BUDGET * PAGE} max_buffers = {(BUDGET + 16) * PAGE}")
+
+        def check():
+            data = os.urandom(41 * PAGE)
+            self.cut()
+            self.call_ok("write", address=DATA, data=os.urandom(BUDGET * PAGE))
+            late = self.connection.send("write", address=K - MIB, data=data)
+            wait_until(lambda: self.assert_passes("read", address=K - MIB, length=16)["data"] == data[:16])
+            self.assert_passes("status")
+            answer = self.pull_all()
+            self.assertEqual(answer["status"], "OK", answer["message"])
+            answer = self.connection.receive()
+            self.assertEqual((answer["id"], answer["status"]), (late, "OK"))
 
         self.repeat(check)
 
