@@ -44,7 +44,9 @@ struct migration_shared {
     _Atomic uint64_t excluded_part; /* 1 + the offset of the part whose readers must wait, or 0 */
     _Atomic bool has_waiting_reader, has_fenced_parts;
     _Atomic uint64_t held_id;
-    pthread_mutex_t lock; /* guards the fields below */
+    _Atomic uint64_t shortage_end_ns; /* when the last shortage ended; UINT64_MAX during one */
+    uint32_t shortage_depth;          /* private to the thread */
+    pthread_mutex_t lock;             /* guards the fields below */
     pthread_cond_t changed;
     bool is_stopping;
     struct demand_record *taken;
@@ -161,6 +163,17 @@ enum space_verdict migration_demand_space_cached(struct migration_shared *shared
                                                  uint64_t received_ns)
 {
     return demand_space(shared, demand, received_ns ? received_ns : clock_mono_ns(), true, NULL);
+}
+
+void migration_report_shortage(struct migration_shared *shared, bool is_short)
+{
+    shared->shortage_depth = is_short ? shared->shortage_depth + 1 : shared->shortage_depth - 1;
+    shared->shortage_end_ns = shared->shortage_depth > 0 ? UINT64_MAX : clock_mono_ns();
+}
+
+bool migration_has_no_space_in_time(const struct migration_shared *shared, uint64_t received_ns, uint64_t give_up_ns)
+{
+    return give_up_ns && shared->shortage_end_ns > received_ns && clock_mono_ns() >= give_up_ns;
 }
 
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand)

@@ -60,6 +60,18 @@ enum space_verdict migration_demand_space(struct migration_shared *shared, const
 enum space_verdict migration_demand_space_cached(struct migration_shared *shared, const struct space_demand *demand,
                                                  uint64_t received_ns);
 
+#define MIGRATION_SHORTAGE_TEXT                                                                                      \
+    "the grid is nearly full, and other structures did not make way within the timeout: add a node, drop a region, " \
+    "or try again. Nothing stored is lost"
+
+/** Records that the thread starts or stops shrinking and moving structures because the grid lacks memory. Calls may
+ *  nest. */
+void migration_report_shortage(struct migration_shared *shared, bool is_short);
+
+/** Returns true if a request whose demand is pending must be refused instead of timing out: `give_up_ns` has passed,
+ *  and the grid has lacked memory since the request arrived. A `give_up_ns` of 0 means never. */
+bool migration_has_no_space_in_time(const struct migration_shared *shared, uint64_t received_ns, uint64_t give_up_ns);
+
 /** Returns true if the verdict on this demand in the last second was CHANGED. Queues nothing. Accepts NULL. */
 bool migration_has_grown(struct migration_shared *shared, const struct space_demand *demand);
 

@@ -50,6 +50,7 @@ struct change {
     bool may_overflow;                    /* the last admission excluded such ranges, and the region could use them */
     bool avoids_reserved;    /* an admission of this attempt excluded memory that another change has reserved */
     bool ignores_reserved;   /* the region fits nowhere else */
+    bool has_given_up;       /* remedies for a lack of memory were skipped or unfinished */
     struct region_entry old; /* the region before it grows */
 };
 
@@ -400,16 +401,25 @@ static enum mcomp_status try_change(struct change *change)
     return change->ignores_reserved ? create(change) : status;
 }
 
+/** Returns true if there is no time left for remedies, and records that. */
+static bool gives_up(struct change *change)
+{
+    change->has_given_up = change->runner->give_up_ns && clock_mono_ns() >= change->runner->give_up_ns;
+    return change->has_given_up;
+}
+
 /** Lets nodes reclaim memory, and tries again. While they are at work, it tries every so often. */
 static enum mcomp_status retry_after_reclaim(struct change *change, struct reclaim *reclaim,
                                              struct reclaim_options options)
 {
+    if (gives_up(change))
+        return MCOMP_RESOURCE_EXHAUSTED;
     reclaim_start(reclaim, options);
     for (uint32_t i = 1;; i++) {
         bool is_finished = reclaim_wait(reclaim, clock_mono_ns() + RECLAIM_RETRY_NS);
         change->generation = 0; /* The nodes' changes of the directory are no conflict with another user. */
         enum mcomp_status status = try_change(change);
-        if (is_finished || !lacks_room(change, status) || i == RECLAIM_RETRIES_MAX)
+        if (is_finished || !lacks_room(change, status) || i == RECLAIM_RETRIES_MAX || gives_up(change))
             return status;
     }
 }
@@ -629,7 +639,9 @@ static void explain_lack_of_memory(struct change *change)
 {
     struct err err;
     (void)err_set(&err, MCOMP_RESOURCE_EXHAUSTED, "%s", change->result->error.text);
-    if (change->grant.basis == REGION_BY_RANGE) {
+    if (change->has_given_up) {
+        err_append(&err, "; other structures did not make way within the timeout, so a later attempt may succeed");
+    } else if (change->grant.basis == REGION_BY_RANGE) {
         err_append(&err, "; only memory in the user's `read` and `write` counts");
     } else if (region_rules_find_foreign_user(&change->grant, NULL, 0,
                                               region_header_address(config_grid_bytes(change->config)))) {

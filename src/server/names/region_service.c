@@ -45,6 +45,7 @@ struct job {
     struct rights *rights;             /* holds a reference; NULL without TLS */
     struct region_request request;
     uint64_t deadline_ns; /* 0 if there is none */
+    uint64_t give_up_ns;  /* see struct retained_request */
     pthread_t thread;
     uint64_t head_start_ns, alone_until_ns; /* guarded by the lock, like is_done */
     struct region_span reserved;            /* the memory that is being vacated for it; guarded by the lock */
@@ -245,6 +246,7 @@ static void *job_main(void *arg)
     const struct region_runner runner = {service->node->config,
                                          service->grid,
                                          choose_timeout_ms(job),
+                                         job->give_up_ns,
                                          check_progress,
                                          report_conflict,
                                          reserve,
@@ -496,6 +498,7 @@ enum mcomp_status region_service_submit(struct region_service *service, struct r
     job->rights = rights_hold(retained->caller.held_rights);
     job->request = *request;
     job->deadline_ns = retained->deadline_ns;
+    job->give_up_ns = retained->give_up_ns;
     pthread_cond_broadcast(&service->changed);
     return MCOMP_OK;
 }

@@ -21,6 +21,7 @@ struct executor {
     struct stats *stats;
     bool may_sleep;       /* True on workers, which may block on semaphores and run slow operations. */
     uint64_t received_ns; /* When the request arrived, if it may have waited since. Otherwise 0. */
+    uint64_t give_up_ns;  /* See struct retained_request. 0 if the request has not waited. */
     /* If not NULL, the current transaction or Release fails with this error, unless it has a recorded result or a
      * ticket. */
     const struct err *refusal;

@@ -265,6 +265,8 @@ static enum execute_result request_length(const struct executor *executor, const
                           "the region is longer by now: look its name up, and open it again");
     if (verdict == SPACE_REFUSED)
         return reply_fail(node, request, reply, err.code, err.text);
+    if (migration_has_no_space_in_time(node->migration, executor->received_ns, executor->give_up_ns))
+        return reply_fail(node, request, reply, MCOMP_FAILED_PRECONDITION, MIGRATION_SHORTAGE_TEXT);
     wait_for_migration(&reply->wait, notifications, now_ns + WAIT_MIGRATION_NS);
     reply->wait.migration.demanded_ns = since_ns;
     return EXECUTED_WAIT;

@@ -1,12 +1,18 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""A large dictionary or queue leaves memory for other structures."""
+"""A large dictionary or queue leaves memory for other structures, and a full grid says so in time."""
 
+import contextlib
+import itertools
+import signal
 import unittest
 
 from lib import case
+from lib.grid import Grid
+from lib.python_client import mcomp
 from lib.splitting import MIB, SplittingGrid, find_entry, grow, is_migrating, parts_of
-from lib.waiting import wait_until
+from lib.stalls import repeat_if_stalled, timing
+from lib.waiting import PATIENCE_S, wait_until
 
 
 class Reserve(unittest.TestCase):
@@ -35,6 +41,35 @@ class Reserve(unittest.TestCase):
                 grid.mcomp("jobs", "put", "backlog", "x" * 120000)
             self.assertLess(find_entry(grid, "jobs/backlog").length, 14 * MIB)
             self.assertEqual(grow(grid, "second", keys=500)["refusal"], "")
+
+
+class SlowRemedies(unittest.TestCase):
+    def test_a_full_grid_refuses_before_the_timeout(self):
+        """Each attempt to reclaim memory waits 1.5 s for the node that hangs."""
+        with Grid(nodes=2, segment_size=4 * MIB) as grid, mcomp.Grid(grid.config, timeout=PATIENCE_S) as client:
+            client.create_region("ballast", 4 * MIB, node=0)
+            values = client.dict("values")
+            with contextlib.suppress(mcomp.ResourceExhausted):
+                for key in map(str, itertools.count()):
+                    values[key] = bytes(3000)
+
+            def assert_refused(call):
+                with self.assertRaises((mcomp.ResourceExhausted, mcomp.TimedOut)) as caught:
+                    call()
+                with timing():
+                    self.assertIn("did not make way within the timeout", str(caught.exception))
+                self.assertIsInstance(caught.exception, mcomp.ResourceExhausted)
+
+            def check(_):
+                assert_refused(lambda: client.create_region("late", MIB, timeout=1.9))
+                assert_refused(lambda: values.put_many({key: bytes(3000)}, timeout=1.4))
+
+            grid.servers[0].kill(signal.SIGSTOP)
+            try:
+                repeat_if_stalled(self, 0.08, check)
+            finally:
+                grid.servers[0].kill(signal.SIGCONT)
+            self.assertNotIn(key, values)
 
 
 if __name__ == "__main__":

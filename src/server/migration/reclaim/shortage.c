@@ -158,6 +158,22 @@ static bool has_just_failed(const struct shortage *shortage, const struct shorta
            count_free_bytes(shortage->context) <= history->refused_free_bytes;
 }
 
+/** Tries the remedies that concern the whole grid, after sparse structures have shrunk. */
+static enum mcomp_status squeeze_structures(struct shortage *shortage, struct shortage_history *history)
+{
+    enum mcomp_status status = close_gaps(shortage);
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        status = shrink_structures(shortage, true);
+    if (status == MCOMP_RESOURCE_EXHAUSTED)
+        status = close_gaps(shortage);
+    if (status == MCOMP_RESOURCE_EXHAUSTED) {
+        history->refused_ns = clock_mono_ns();
+        history->refused_offset = shortage->demand->offset;
+        history->refused_free_bytes = count_free_bytes(shortage->context);
+    }
+    return status;
+}
+
 enum mcomp_status shortage_meet_demand(struct migration_context *context, struct shrinker *shrinker,
                                        struct shortage_history *history, const struct space_demand *demand)
 {
@@ -178,20 +194,14 @@ enum mcomp_status shortage_meet_demand(struct migration_context *context, struct
         skip_silent_nodes(&shortage);
     if (shortage.lack.user[0])
         status = shrink_structures(&shortage, false);
-    if (status == MCOMP_RESOURCE_EXHAUSTED && !shortage.lack.user[0]) /* also if the quota now allows more */
-        status = shrink_structures(&shortage, false);
-    /* One user's quota or range is no reason to squeeze or move the structures of others. */
-    if (status != MCOMP_RESOURCE_EXHAUSTED || shortage.lack.is_restricted || has_just_failed(&shortage, history))
+    if (status != MCOMP_RESOURCE_EXHAUSTED || shortage.lack.user[0])
         return status;
-    status = close_gaps(&shortage);
-    if (status == MCOMP_RESOURCE_EXHAUSTED)
-        status = shrink_structures(&shortage, true);
-    if (status == MCOMP_RESOURCE_EXHAUSTED)
-        status = close_gaps(&shortage);
-    if (status == MCOMP_RESOURCE_EXHAUSTED) {
-        history->refused_ns = clock_mono_ns();
-        history->refused_offset = demand->offset;
-        history->refused_free_bytes = count_free_bytes(context);
-    }
+    /* Without a quota, or with one that now allows more, it is the grid that lacks memory. */
+    migration_report_shortage(context->shared, true);
+    status = shrink_structures(&shortage, false);
+    /* One user's quota or range is no reason to squeeze or move the structures of others. */
+    if (status == MCOMP_RESOURCE_EXHAUSTED && !shortage.lack.is_restricted && !has_just_failed(&shortage, history))
+        status = squeeze_structures(&shortage, history);
+    migration_report_shortage(context->shared, false);
     return status;
 }

@@ -314,8 +314,10 @@ static enum mcomp_status start_next_part(struct shrinker *shrinker)
     }
     if (status == MCOMP_OK && (must_vacate || shrinker->request.gap_bytes)) {
         status = MCOMP_ABORTED;
+        migration_report_shortage(context->shared, true);
         for (uint32_t i = 0; i < MIGRATION_PLANS_MAX && status == MCOMP_ABORTED; i++)
             status = must_vacate ? gaps_vacate(context, vacate) : gaps_open(context, shrinker->request.gap_bytes);
+        migration_report_shortage(context->shared, false);
     }
     finish_round(shrinker);
     return status;
