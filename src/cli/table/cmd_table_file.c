@@ -212,6 +212,19 @@ static bool is_same_file(const char *first, const char *second)
            one.st_ino == other.st_ino;
 }
 
+/** Refuses a file for the ids that the rows or their seed would replace. A different spelling of the same path is
+ *  recognized only once the file exists. */
+static enum cli_exit check_files_differ(const struct cli *cli, const struct settings *settings)
+{
+    char seed_path[SEED_FILE_PATH_BYTES];
+    const char *ids = settings->files[IDS], *rows = settings->files[ROWS];
+    if (!strcmp(ids, rows) || !strcmp(ids, "-") || !strcmp(rows, "-") || is_same_file(ids, rows))
+        return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
+    if (!strcmp(ids, seed_file_format_path(rows, seed_path)) || is_same_file(ids, seed_path))
+        return cli_quit(cli, CLI_USAGE, "ROWS.json gets the table's seed: give the ids another file");
+    return CLI_DONE;
+}
+
 /** Passes all rows to write_row(), or without `writes` all ids to measure_id(). */
 static enum cli_exit read_source(const struct cli *cli, struct save *save, bool writes)
 {
@@ -247,8 +260,8 @@ static enum cli_exit save_table(const struct cli *cli, const struct settings *se
         if (write_header(save, which, &err) != MCOMP_OK || output_file_sync(&save->files[which], &err) != MCOMP_OK)
             return cli_fail_err(cli, &err);
     for (unsigned which = IDS; which <= ROWS; which++) {
-        if (which == ROWS && is_same_file(settings->files[IDS], settings->files[ROWS])) /* the first exists only now */
-            return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
+        if (which == ROWS && check_files_differ(cli, settings) != CLI_DONE) /* the ids' file exists only now */
+            return CLI_USAGE;
         fclose(save->streams[which]);
         save->streams[which] = NULL;
         if (output_file_commit(&save->files[which], &err) != MCOMP_OK)
@@ -330,9 +343,8 @@ static enum cli_exit save_stored_table(const struct cli *cli, const struct setti
 static enum cli_exit run_save(const struct cli *cli, const void *opaque)
 {
     const struct settings *settings = opaque;
-    if (!strcmp(settings->files[IDS], settings->files[ROWS]) || !strcmp(settings->files[IDS], "-") ||
-        !strcmp(settings->files[ROWS], "-") || is_same_file(settings->files[IDS], settings->files[ROWS]))
-        return cli_quit(cli, CLI_USAGE, "the ids and the rows need a file each");
+    if (check_files_differ(cli, settings) != CLI_DONE)
+        return CLI_USAGE;
     struct save *save = calloc(1, sizeof *save);
     if (!save)
         return cli_quit(cli, CLI_FAILED, "out of memory");

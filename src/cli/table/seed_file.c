@@ -11,17 +11,22 @@
 #include "cli/data/local_file.h"
 
 #define KEY "mcomp_table"
-#define PATH_BYTES (PATH_MAX + sizeof ".json")
+
+const char *seed_file_format_path(const char *rows_path, char path[SEED_FILE_PATH_BYTES])
+{
+    snprintf(path, SEED_FILE_PATH_BYTES, "%s.json", rows_path);
+    return path;
+}
 
 enum mcomp_status seed_file_write(const char *rows_path, uint32_t checksum, const struct table_format *format,
                                   struct err *err)
 {
-    char path[PATH_BYTES], text[192];
+    char path[SEED_FILE_PATH_BYTES], text[192];
     struct stat info;
     if (stat(rows_path, &info) != 0 || !S_ISREG(info.st_mode) ||
         strncmp(rows_path, "/dev/fd/", strlen("/dev/fd/")) == 0 || strcmp(rows_path, "/dev/stdout") == 0)
         return MCOMP_OK;
-    snprintf(path, sizeof path, "%s.json", rows_path);
+    seed_file_format_path(rows_path, path);
     /* The seed is a string, since many readers of JSON round numbers of 64 bits. */
     snprintf(text, sizeof text,
              "{\"" KEY "\": {\"width\": %" PRIu32 ", \"seed\": \"%" PRIu64
@@ -33,12 +38,12 @@ enum mcomp_status seed_file_write(const char *rows_path, uint32_t checksum, cons
 enum mcomp_status seed_file_read(const char *rows_path, const void *rows, size_t bytes, struct table_format *format,
                                  bool *is_stale, struct err *err)
 {
-    char path[PATH_BYTES];
+    char path[SEED_FILE_PATH_BYTES];
     struct table_format saved = *format;
     json_int_t width = 0, checksum = -1;
     const char *seed;
     int tracks_idle = 0;
-    snprintf(path, sizeof path, "%s.json", rows_path);
+    seed_file_format_path(rows_path, path);
     json_t *root = json_load_file(path, 0, NULL), *table = json_object_get(root, KEY);
     const bool is_valid =
         !table || (json_unpack(table, "{s:I, s:s, s:F, s?b, s?I}", "width", &width, "seed", &seed, "scale",

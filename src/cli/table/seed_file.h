@@ -4,7 +4,14 @@
 #ifndef CLI_TABLE_SEED_FILE_H
 #define CLI_TABLE_SEED_FILE_H
 
+#include <limits.h>
+
 #include "core/structures/table.h"
+
+#define SEED_FILE_PATH_BYTES (PATH_MAX + sizeof ".json")
+
+/** Stores the path of the seed file for `rows_path` in `path`, and returns `path`. */
+const char *seed_file_format_path(const char *rows_path, char path[SEED_FILE_PATH_BYTES]);
 
 /** Writes the file, unless `rows_path` is a device or descriptor. `checksum` is the CRC-32C of the rows, without their
  *  file's header. Errors: those of output_file_write_text(). */

@@ -287,6 +287,14 @@ class Saving(SharedGrid):
         for file in glob.glob(self.real.path("*.npy*")):
             os.remove(file)
 
+    def test_the_seed_does_not_replace_the_ids(self) -> None:
+        self.grid.table("t", 2)[[1]] = 1
+        rows = self.real.path("seeded.npy")
+        for ids in f"{rows}.json", self.real.path("./seeded.npy.json"):
+            done = self.real.mcomp("table", "save", "t", ids, rows, check=False)
+            self.assertEqual((done.returncode, os.path.exists(rows)), (2, False), done.stderr)
+        os.remove(f"{rows}.json")
+
     def test_a_local_file_does_not_hide_a_label(self) -> None:
         self.grid.table("t", 1)
         shutil.copy(
