@@ -36,6 +36,19 @@ async function testLabels(grid: Grid, servers: TestGrid): Promise<void> {
     assert.equal(await grid.resolveLabel("best"), taken.name);
     await until(async () => (await grid.snapshots()).files[1]?.labels.join() === "best");
     assert.equal(await grid.fetchSnapshot("best", servers.directory), join(servers.directory, taken.name));
+    const previous = process.cwd();
+    process.chdir(servers.directory);
+    try {
+        for (const name of ["best", "newest"]) {
+            await grid.fetchSnapshot("best", name);
+            await assert.rejects(grid.restoreSnapshot(name), {
+                status: "INVALID_ARGUMENT",
+                message: /both a local file/,
+            });
+        }
+    } finally {
+        process.chdir(previous);
+    }
     await grid.restoreSnapshot("best");
     assert.equal((await grid.read(0, 6)).toString(), "before");
     assert.equal((await failure(grid.takeSnapshot({label: ""}))).status, "INVALID_ARGUMENT");

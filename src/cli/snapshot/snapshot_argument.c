@@ -6,12 +6,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/text.h"
 #include "base/time_units.h"
 #include "cli/data/local_file.h"
 #include "cli/data/temp_file.h"
 #include "cli/grid_nodes.h"
 #include "cli/snapshot/file_fetch.h"
+#include "cli/snapshot/past_time.h"
 #include "cli/snapshot/snapshot.h"
 #include "snapclient/label.h"
 
@@ -114,6 +116,15 @@ static enum cli_exit check_is_no_label(const struct cli *cli, const char *text)
                     : CLI_DONE;
 }
 
+/** Returns true for "newest" and for a valid @TIME. */
+static bool is_keyword(const char *text)
+{
+    uint64_t utc_ns;
+    struct err ignored;
+    return text[0] == '@' ? past_time_parse(text + 1, clock_utc_ns(), &utc_ns, &ignored) == MCOMP_OK
+                          : strcmp(text, FILE_FETCH_NEWEST) == 0;
+}
+
 static enum cli_exit open_local_or_remote(const struct cli *cli, const char *text, const struct snapshot_part *part,
                                           struct snapshot_argument *argument)
 {
@@ -121,10 +132,16 @@ static enum cli_exit open_local_or_remote(const struct cli *cli, const char *tex
     bool exists = stat(text, &info) == 0;
     if (exists ? S_ISFIFO(info.st_mode) : strcmp(text, "-") == 0)
         return open_stream(cli, text, argument);
-    bool is_label = label_is_key(text) && (!exists || S_ISDIR(info.st_mode));
-    if (is_label || (!exists && (text[0] == '@' || strcmp(text, FILE_FETCH_NEWEST) == 0 || is_snapshot_name(text))))
+    const bool is_file = exists && !S_ISDIR(info.st_mode);
+    if ((!is_file && (label_is_key(text) || is_keyword(text))) ||
+        (!exists && (text[0] == '@' || is_snapshot_name(text))))
         return open_remote(cli, text, part, 0, argument);
     *argument = (struct snapshot_argument){.fd = -1};
+    if (is_keyword(text))
+        return cli_quit(cli, CLI_FAILED,
+                        "%s is both a local file and a keyword: write ./%s for the file, or rename the file to use "
+                        "the grid's snapshot",
+                        text, text);
     if (label_is_key(text) && check_is_no_label(cli, text) != CLI_DONE)
         return CLI_FAILED;
     (void)snprintf(argument->name, sizeof argument->name, "%s", text);

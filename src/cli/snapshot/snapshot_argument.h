@@ -21,10 +21,10 @@ struct snapshot_argument {
     bool is_denied; /* With snapshot_part.has_fallback: the user may not fetch the label. No error was reported. */
 };
 
-/** Resolves `text`. An existing file takes precedence, but is refused if its name is also a label. Otherwise "newest",
- * a snapshot name, a label or @TIME (past_time.h) is fetched from the grid (file_fetch.h), and "-" is the standard
- * input. Anything else is treated as a path, which will fail when it is opened. Reports any error. On CLI_DONE, the
- * caller must call snapshot_argument_close(). */
+/** Resolves `text`. An existing file takes precedence, but is refused if its name is also a label, "newest" or @TIME.
+ * Otherwise "newest", a snapshot name, a label or @TIME (past_time.h) is fetched from the grid (file_fetch.h), and "-"
+ * is the standard input. Anything else is treated as a path, which will fail when it is opened. Reports any error. On
+ * CLI_DONE, the caller must call snapshot_argument_close(). */
 MUST_CHECK enum cli_exit snapshot_argument_open(const struct cli *cli, const char *text,
                                                 struct snapshot_argument *argument);
 

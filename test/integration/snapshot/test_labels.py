@@ -259,6 +259,12 @@ class Clients(unittest.TestCase):
         with contextlib.chdir(self.real.path("")):
             self.grid.fetch_snapshot("python", "python")
             self.assertRaisesRegex(mcomp.InvalidArgument, "both a local file", self.grid.restore_snapshot, "python")
+            for name in "python", "newest", "@now":
+                shutil.copy(taken.name, name)
+                done = self.real.mcomp("snapshot", "restore", "--yes", name, "array", check=False)
+                self.assertEqual((done.returncode, b"both a local file" in done.stderr), (1, True), done.stderr)
+                self.real.mcomp("snapshot", "show", f"./{name}")
+            self.assertRaisesRegex(mcomp.InvalidArgument, "both a local file", self.grid.restore_snapshot, "newest")
         self.grid.restore_snapshot("python")
         self.assertEqual(array.tolist(), [1, 1, 1])
         repeat_if_late(lambda: asyncio.run(use_asyncio()))

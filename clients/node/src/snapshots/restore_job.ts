@@ -69,7 +69,10 @@ async function nameSnapshot(
     if (typeof snapshot === "object") return snapshot.name;
     if (typeof snapshot !== "string" || !(isLabel(snapshot) || FILE_NAME.test(snapshot))) return undefined;
     const found = hasTables ? undefined : await stat(snapshot).catch(() => undefined);
-    return found?.isFile() ? undefined : snapshot;
+    if (!found?.isFile()) return snapshot;
+    if (snapshot === "newest")
+        refuse('newest is both a local file and a keyword: pass "./newest" for the file, or an item of snapshots()');
+    return undefined;
 }
 
 /** Returns the job for a call of restoreSnapshot(), or undefined if the snapshot is a local file. */

@@ -51,7 +51,13 @@ def _name_snapshot(snapshot: Any, has_tables: bool) -> str | None:
         return files.resolve_paths(snapshot, "", "")[0]
     if not isinstance(snapshot, str) or not (files.LABEL.fullmatch(snapshot) or FILE_NAME.fullmatch(snapshot)):
         return None
-    return snapshot if has_tables or not os.path.isfile(snapshot) else None
+    if has_tables or not os.path.isfile(snapshot):
+        return snapshot
+    if snapshot == "newest":
+        raise InvalidArgument(
+            "'newest' is both a local file and a keyword: pass './newest' for the file, or an item of snapshots()"
+        )
+    return None
 
 
 def make_spec(snapshot: Any, tables: Tables | None, dtype: Any) -> dict[str, Any] | None:
