@@ -302,7 +302,8 @@ static inline void wire_compare_request(const uint8_t *body, size_t bytes, struc
     wire_same_txn(fast.txn, slow.txn);
     wire_same_counts(fast.txn, slow.txn);
     if (fast.op == WIRE_OP_TAKE || fast.op == WIRE_OP_RELEASE || fast.op == WIRE_OP_DICT_GET || fast.op == WIRE_OP_EXECUTE_STEPS ||
-        fast.op == WIRE_OP_PREPARE_STEPS || fast.op == WIRE_OP_DICT_GET_MANY || fast.op == WIRE_OP_DICT_PUT_MANY || fast.op == WIRE_OP_DICT_REMOVE_MANY) {
+        fast.op == WIRE_OP_PREPARE_STEPS || fast.op == WIRE_OP_DICT_GET_MANY || fast.op == WIRE_OP_DICT_PUT_MANY || fast.op == WIRE_OP_DICT_REMOVE_MANY ||
+        fast.op == WIRE_OP_TABLE_STEP) {
         WIRE_SAME(fast.address, slow.address);
         WIRE_SAME(fast.length, slow.length);
         wire_same_message(&fast.full->base, &slow.full->base);

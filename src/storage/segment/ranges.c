@@ -1,9 +1,42 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "storage/segment/ranges.h"
 
+#include <string.h>
+
+#include "base/limits.h"
+#include "base/minmax.h"
+
+#define DISTRIBUTED_MIN 64u
+#define BUCKET_BITS 11u
+
+/** Orders the items by the leading bits of their offsets. Scattered items are then nearly sorted, so the branches of the
+ *  remaining sort become predictable. */
+static __attribute__((noinline)) void distribute(struct range_item *items, size_t count)
+{
+    struct range_item copy[MULTI_RANGES_MAX];
+    uint16_t next[(1u << BUCKET_BITS) + 1] = {0};
+    uint64_t lowest = UINT64_MAX, highest = 0;
+    for (size_t i = 0; i < count; i++) {
+        lowest = MIN(lowest, items[i].offset);
+        highest = MAX(highest, items[i].offset);
+    }
+    unsigned shift = 0;
+    while ((highest - lowest) >> shift >> BUCKET_BITS)
+        shift++;
+    memcpy(copy, items, count * sizeof *items);
+    for (size_t i = 0; i < count; i++)
+        next[((copy[i].offset - lowest) >> shift) + 1]++;
+    for (size_t i = 1; i <= (highest - lowest) >> shift; i++)
+        next[i] += next[i - 1];
+    for (size_t i = 0; i < count; i++)
+        items[next[(copy[i].offset - lowest) >> shift]++] = copy[i];
+}
+
 /* Shell's sort: short lists and sorted ones take one pass, 1024 items in the worst order some 20 microseconds. */
 void range_sort(struct range_item *items, size_t count)
 {
+    if (count >= DISTRIBUTED_MIN && count <= MULTI_RANGES_MAX)
+        distribute(items, count);
     static const size_t gaps[] = {701, 301, 132, 57, 23, 10, 4, 1}; /* M. Ciura, 2001 */
     for (size_t g = count > gaps[6] ? 0 : 7; g < sizeof gaps / sizeof gaps[0]; g++) {
         for (size_t i = gaps[g]; i < count; i++) {

@@ -31,6 +31,9 @@ def convert_floats(given: Any, what: str, limit: float = np.inf) -> Array:
             raise TypeError(f"{what} are real numbers, not {array.dtype}")
         with np.errstate(over="ignore"):
             array = array.astype("<f4")
+    # A finite sum proves that all numbers are finite, and einsum() adds faster than isfinite() tests.
+    if limit == np.inf and np.isfinite(np.einsum(array, range(array.ndim), ())):
+        return array
     if not (np.isfinite(array) if limit == np.inf else np.abs(array) < limit).all():
         raise InvalidArgument(f"{what} contain NaN, infinity or a number that is too large; nothing was changed")
     return array

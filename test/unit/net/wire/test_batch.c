@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/** Compares the server's codec for batches of keys with the generated protobuf code. */
+/** Compares the server's codec for batches of keys and of a table's rows with the generated protobuf code. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -49,6 +49,45 @@ static void compare_request(const Mcomp__V1__Request *request)
         arena_reset(&arena);
     }
     arena_close(&arena);
+}
+
+static void table_steps_match(void **state UNUSED)
+{
+    Mcomp__V1__Part part = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__part__descriptor), .address = 1u << 16,
+                            .length = 1u << 20, .id = UINT64_MAX};
+    Mcomp__V1__Part *parts[] = {&part};
+    uint32_t count = 1;
+    Mcomp__V1__TableIds ids = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__table_ids__descriptor),
+                               .n_parts = 1,
+                               .parts = parts,
+                               .n_counts = 1,
+                               .counts = &count,
+                               .ids = {8, data}};
+    Mcomp__V1__TransactionId id = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__transaction_id__descriptor), .sequence = 5};
+    for (unsigned fields = 0; fields < 64; fields++) {
+        Mcomp__V1__TableChange change = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__table_change__descriptor),
+                                         .ids = fields & 1 ? &ids : NULL,
+                                         .operation = MCOMP__V1__TABLE_CHANGE__OPERATION__OPERATION_OPTIMIZE,
+                                         .learning_rate = fields & 2 ? 0.5 : 0,
+                                         .step_number = fields & 4 ? 300 : 0,
+                                         .values = {fields & 8 ? 16 : 0, data},
+                                         .idle_ms = fields & 16};
+        Mcomp__V1__TableStep step = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__table_step__descriptor),
+                                     .id = fields & 32 ? &id : NULL, .change = &change};
+        const Mcomp__V1__Request request = {PROTOBUF_C_MESSAGE_INIT(&mcomp__v1__request__descriptor), .id = 7,
+                                            .region_epoch = 9, .op_case = MCOMP__V1__REQUEST__OP_TABLE_STEP,
+                                            .table_step = &step};
+        compare_request(&request);
+        if (change.values.len == 0 || change.idle_ms)
+            continue;
+        struct arena arena;
+        struct wire_request decoded;
+        size_t bytes = mcomp__v1__request__pack(&request, frame);
+        arena_init(&arena);
+        assert_true(wire_request_decode(&decoded, frame, bytes, &arena));
+        assert_ptr_equal(decoded.full->table_step->change->values.data, frame + bytes - change.values.len);
+        arena_close(&arena);
+    }
 }
 
 static void requests_match(void **state UNUSED)
@@ -125,6 +164,7 @@ static void responses_match(void **state UNUSED)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(requests_match), cmocka_unit_test(responses_match)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(requests_match), cmocka_unit_test(responses_match),
+                                       cmocka_unit_test(table_steps_match)};
     return cmocka_run_group_tests_name("wire batch", tests, setup, NULL);
 }

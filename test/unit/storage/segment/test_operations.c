@@ -7,6 +7,7 @@
 
 #include "base/le.h"
 #include "storage/segment/copy.h"
+#include "storage/segment/ranges.h"
 
 #define SIZE FIXTURE_BYTES
 
@@ -133,6 +134,28 @@ static void multi_of_the_most_ranges(void **state)
     DONE(multi(fixture->segment, 0, reads, MULTI_RANGES_MAX, back, NULL, 0));
     for (size_t i = 0; i < MULTI_RANGES_MAX; i++)
         assert_memory_equal(back + i * 5, writes[i].data, 5);
+}
+
+static void ranges_are_sorted_however_they_spread(void **state UNUSED)
+{
+    static struct range_item items[MULTI_RANGES_MAX];
+    uint64_t random = 1;
+    for (unsigned bits = 1; bits <= 64; bits++) {
+        size_t count = MULTI_RANGES_MAX - (bits - 1) * 16;
+        uint64_t sum = 0;
+        for (size_t i = 0; i < count; i++) {
+            random = random * UINT64_C(6364136223846793005) + 1;
+            uint64_t offset = random >> (i % 7 ? 64 - bits : (64 - bits) / 2);
+            items[i] = (struct range_item){offset, offset + 1, false};
+            sum += offset;
+        }
+        range_sort(items, count);
+        for (size_t i = 0; i < count; i++) {
+            assert_true(items[i].end == items[i].offset + 1 && (i == 0 || items[i - 1].offset <= items[i].offset));
+            sum -= items[i].offset;
+        }
+        assert_int_equal(sum, 0);
+    }
 }
 
 /* ---- try, against a stripe that is taken ---- */
@@ -374,6 +397,7 @@ int main(void)
         TEST(add_and_cas_at_every_alignment),
         TEST(multi_reads_show_the_state_before_its_writes),
         TEST(multi_of_the_most_ranges),
+        cmocka_unit_test(ranges_are_sorted_however_they_spread),
         TEST(try_fails_at_a_held_stripe_with_nothing_done),
         TEST(try_fails_while_a_writer_is_in_the_stripe),
         TEST(small_read_changes_nothing_in_shared_memory),
