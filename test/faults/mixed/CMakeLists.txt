@@ -14,7 +14,8 @@ mixed_test(integration-mixed_short --seed 25 --seconds 0 --steps 0 --durability 
   --first update_array update_strided update_table write_concurrently put_burst reduce_array pace_writer verify_snapshot
   read_directly cut_power read_directly restore_grid read_directly)
 mixed_test(integration-mixed_short_memory --seed 25 --seconds 0 --steps 0 --durability snapshots --no-upgrade
-  --actions update_table update_strided read_directly --first read_table use_label update_table use_label read_directly)
+  --actions update_table update_strided read_directly
+  --first read_table use_label update_table use_label read_directly publish_table remove_idle_rows)
 mixed_test(integration-mixed_short_copies --seed 25 --seconds 0 --steps 0 --durability two-copies --no-upgrade
   --actions change_key --first kill_in_long_change)
 

@@ -19,6 +19,7 @@ from lib.waiting import idle, wait_until
 from model import (
     CACHE,
     MIB,
+    PUBLISHED,
     TABLE,
     Atomicity,
     State,
@@ -40,6 +41,7 @@ def refill(run: Scenario) -> None:
     """An emptied grid must take about as much as it ever did."""
     for name in sorted({*run.options, CACHE, *(name for name, entries in run.model.state.items() if entries)}):
         drop(run, name)
+    run.cluster.mcomp("table", "drop", strip_kind(PUBLISHED), check=False)
     while put_keys(run, REFILLED, 3000):
         pass
     stored = count_bytes(run.model[REFILLED])

@@ -14,9 +14,11 @@ from admin_actions import ask_doctor, snapshot_under_load
 from array_actions import add_to_range, add_zeros, pick_array
 from data_actions import keep_busy
 from lib.role_changes import stop_while_busy
-from lib.waiting import idle
+from lib.waiting import idle, wait_until
 from model import Atomicity, expect_state, strip_kind
 from scenario import Scenario, action
+
+DOWNGRADE_FILE = "/var/lib/mcomp/downgrade"
 
 # ---- events that must lose nothing ----
 
@@ -182,12 +184,33 @@ def upgrade(run: Scenario) -> None:
         restart(run, host, "the upgrade")
 
 
+def prepare_downgrade(run: Scenario) -> None:
+    """Follows the manual's steps that make the journals readable by the last release."""
+    cluster = run.cluster
+
+    def is_ready() -> bool:
+        report = cluster.mcomp("doctor", check=False).stdout
+        return "ready for a downgrade" in report and "still being prepared" not in report
+
+    cluster.heal()
+    run.log("prepare the journals for a rollback")
+    for host in cluster.hosts:
+        cluster.machines.ssh(host, f"touch {DOWNGRADE_FILE}")
+    idle(2)  # each server looks for the file once a second
+    wait_until(is_ready, what="journals that the last release can read")
+    run.forget_past()
+
+
 @action(1, when=lambda cluster: cluster.setup.starts_old)
 def roll_back(run: Scenario) -> None:
+    if run.cluster.setup.has_journal:
+        prepare_downgrade(run)
     for host in run.rng.sample(run.cluster.hosts, run.rng.randint(1, len(run.cluster.hosts))):
         run.cluster.old_hosts.add(host)
         restart(run, host, "the rollback")
     upgrade(run)
+    for host in run.cluster.hosts:
+        run.cluster.machines.ssh(host, f"rm -f {DOWNGRADE_FILE}")
 
 
 # ---- events that lose what the manual says ----

@@ -22,6 +22,7 @@ from mcomp._base import wire
 MIB, PAGE = 1 << 20, 4096
 CACHE = "dict/cache"  # may evict any entry
 TABLE, TABLE_WIDTH = "dict/weights", 64
+PUBLISHED = "dict/live"  # a copy of that table, which the model omits
 TABLE_OPTIONS = {"width": TABLE_WIDTH, "optimizer": mcomp.SGD(1), "scale": 0, "seed": 0}
 ARRAYS = ("array", "array é")
 REGIONS = ("r", "r:2", "mein Feld", *ARRAYS)  # the plain regions that belong to the model
@@ -119,7 +120,7 @@ def list_jobs(client: mcomp.Grid, name: str) -> Iterator[str]:
 
 def read_entries(client: mcomp.Grid, name: str) -> Entries:
     kind, short = kind_of(name), strip_kind(name)
-    if name == TABLE:
+    if name in (TABLE, PUBLISHED):
         batches = client.table(short).export()
         pairs = [(one, row.tobytes()) for ids, rows in batches for one, row in zip(ids.tolist(), rows)]
     elif kind == "dict":
@@ -140,6 +141,7 @@ def read_entries(client: mcomp.Grid, name: str) -> Entries:
 def read_state(client: mcomp.Grid, names: Collection[str] | None = None) -> State:
     """Reads all data, or these regions. Lists the regions first, since reading a missing structure creates it."""
     listed = [region.name for region in client.regions() if names is None or region.name in names]
+    listed = [name for name in listed if name != PUBLISHED]
     state = {}
     for name in (name for name in listed if name in REGIONS or kind_of(name) in ("dict", "jobs", "log")):
         try:

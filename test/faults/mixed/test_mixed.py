@@ -47,6 +47,8 @@ MINIMUMS = {
     "reductions": 15,
     "table updates": 40,
     "table reads": 5,
+    "publications": 2,
+    "removals of idle rows": 2,
     "direct reads": 1,
     "labels": 2,
     "bursts": 15,
