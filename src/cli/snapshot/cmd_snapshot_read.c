@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/minmax.h"
 #include "base/name.h"
@@ -12,6 +13,8 @@
 #include "cli/output/output.h"
 #include "cli/place.h"
 #include "cli/snapshot/snapshot_argument.h"
+#include "cli/table/table_comparison.h"
+#include "core/regions/format.h"
 #include "storage/snapshot/file.h"
 
 #define PIECE_BYTES (1u << 20)
@@ -114,6 +117,12 @@ const struct command command_snapshot_read = {
 
 struct diff_settings {
     const char *left, *right;
+    const char *table; /* NULL to compare bytes */
+};
+
+static const struct arg_spec diff_options[] = {
+    {.name = "table", .kind = ARG_TEXT, .value = "NAME", .offset = offsetof(struct diff_settings, table),
+     .help = "list the ids of this table's rows that differ,\ninstead of addresses"},
 };
 
 static const struct arg_spec diff_operands[] = {
@@ -217,6 +226,75 @@ static enum cli_exit compare(const struct cli *cli, struct snapshot_reader *left
     return conclude(&difference, snapshot_reader_grid_bytes(left), snapshot_reader_grid_bytes(right));
 }
 
+struct row_printer {
+    const struct cli *cli;
+    const char *name; /* of the table */
+    const struct table_format *format;
+    bool has_failed;
+};
+
+/** Implements row_change_visitor. */
+static void print_row(void *arg, struct table_id id, enum row_state state)
+{
+    struct row_printer *printer = arg;
+    json_t *text = id_json(printer->format, id);
+    if (!text) {
+        printer->has_failed = true;
+    } else if (printer->cli->json) {
+        printer->has_failed |= !output_json_line(json_pack("{s:o, s:s}", "id", text, "state", row_state_names[state]), stdout);
+    } else if (printer->format->id_type == TABLE_TEXT) {
+        printf("%-7s  %s", row_state_names[state], OUTPUT_ESCAPED(printer->name));
+        printer->has_failed |= !output_json_line(json_pack("[o]", text), stdout);
+    } else {
+        printf("%-7s  %s[%s]\n", row_state_names[state], OUTPUT_ESCAPED(printer->name), json_string_value(text));
+        json_decref(text);
+    }
+    if (ferror(stdout))
+        exit(cli_finish_output(printer->cli, CLI_FAILED)); /* the table may be large, and no reader is left */
+}
+
+static enum cli_exit list_changed_rows(const struct cli *cli, struct table_comparison *table, const char *name)
+{
+    struct row_printer printer = {.cli = cli, .name = name, .format = table->format};
+    struct err err;
+    if (!table->before.fields && !table->after.fields)
+        return cli_quit(cli, CLI_FAILED, "neither snapshot has a table %s", OUTPUT_ESCAPED(name));
+    if (!table->format)
+        return cli_quit(cli, CLI_FAILED, "table %s has another width or type of ids in B, so its rows cannot be compared", OUTPUT_ESCAPED(name));
+    if (table_comparison_run(table, print_row, &printer, &err) != MCOMP_OK)
+        return cli_fail_err(cli, &err);
+    const uint64_t *rows = table->rows;
+    const char *missing_in = !table->before.fields ? "A" : !table->after.fields ? "B" : NULL;
+    if (missing_in)
+        cli_message(cli, "%s has no table %s", missing_in, OUTPUT_ESCAPED(name));
+    if (cli->json) {
+        json_t *counts = json_object();
+        for (enum row_state state = 0; state < ROW_STATES; state++)
+            json_object_set_new(counts, row_state_names[state], json_integer((json_int_t)rows[state]));
+        printer.has_failed |= !output_json_line(json_pack("{s:o}", "rows", counts), stdout);
+    } else {
+        printf("rows: %" PRIu64 " changed, %" PRIu64 " new, %" PRIu64 " gone, %" PRIu64 " the same\n", rows[ROW_CHANGED], rows[ROW_NEW], rows[ROW_GONE],
+               rows[ROW_SAME]);
+    }
+    if (printer.has_failed)
+        return cli_json_done(cli, false);
+    return missing_in || rows[ROW_CHANGED] || rows[ROW_NEW] || rows[ROW_GONE] ? CLI_COMPARE_FAILED : CLI_DONE;
+}
+
+static enum cli_exit compare_table(const struct cli *cli, struct snapshot_reader *left, struct snapshot_reader *right, const char *name)
+{
+    char region[MCOMP_FULL_NAME_BYTES], stored[MCOMP_REGION_NAME_BYTES];
+    struct table_comparison table;
+    struct err err;
+    snprintf(region, sizeof region, REGION_DICT_PREFIX "%s", name);
+    if (strlen(name) > NAME_LENGTH_MAX || !name[0] || !name_encode(region, stored))
+        return cli_quit(cli, CLI_USAGE, "--table: " NAME_RULE_TEXT);
+    const enum cli_exit code =
+        table_comparison_open(&table, left, right, stored, &err) == MCOMP_OK ? list_changed_rows(cli, &table, name) : cli_fail_err(cli, &err);
+    table_comparison_close(&table);
+    return code;
+}
+
 static enum cli_exit run_diff(const struct cli *cli, const void *opaque)
 {
     const struct diff_settings *settings = opaque;
@@ -227,7 +305,7 @@ static enum cli_exit run_diff(const struct cli *cli, const void *opaque)
         return code;
     code = snapshot_argument_open_reader(cli, settings->right, NULL, &b, &right);
     if (code == CLI_DONE) {
-        code = compare(cli, left, right);
+        code = settings->table ? compare_table(cli, left, right, settings->table) : compare(cli, left, right);
         snapshot_reader_close(right);
         snapshot_argument_close(&b);
     }
@@ -246,7 +324,9 @@ const struct command command_snapshot_diff = {
                    "read. Files need no grid and no configuration; names that 'snapshot list' shows\n"
                    "are fetched from a node that has them.",
     .examples = "  mcomp snapshot diff yesterday.mcsnap today.mcsnap\n"
-                "  mcomp --json snapshot diff yesterday.mcsnap today.mcsnap | jq .length",
+                "  mcomp --json snapshot diff yesterday.mcsnap today.mcsnap | jq .length\n"
+                "  mcomp snapshot diff best newest --table items",
+    .options = ARG_TABLE(diff_options),
     .operands = ARG_TABLE(diff_operands),
     .settings_bytes = sizeof(struct diff_settings),
     .run = run_diff,

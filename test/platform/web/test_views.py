@@ -7,6 +7,7 @@ import pathlib
 import subprocess
 import sys
 import tempfile
+import time
 
 import numpy as np
 
@@ -15,7 +16,7 @@ from lib.grid import Grid, JournaledGrid
 from lib.page import BODY, TEXT, SharedBrowserCase, load_array
 from lib.python_client import mcomp
 from lib.snapshots import take
-from lib.waiting import PATIENCE_S, wait_until
+from lib.waiting import PATIENCE_S, idle, wait_until
 
 LONG_NAME = "run-7/model.encoder.layers.11.self_attention.{}_projection.weight"
 
@@ -44,6 +45,25 @@ class Present(SharedBrowserCase):
         self.see(page, "222", "from row 2")
         self.press(page, "‹ All regions")
         self.see(page, LONG_NAME.format("query"), LONG_NAME.format("value"))
+
+    def test_a_search_waits_for_the_page_to_start(self):
+        load_array(self.grid, "early", np.full(4, 333))
+        page = self.open(self.grid)
+        hold = "{const send = fetch, held = new Promise((done) => (window.release = done));"
+        hold += "window.fetch = (...request) => held.then(() => send(...request))}"
+        script = page.call("Page.addScriptToEvaluateOnNewDocument", source=hold)
+        self.addCleanup(page.call, "Page.removeScriptToEvaluateOnNewDocument", **script)
+        page.run("location.reload()")
+        page.wait("window.release && document.readyState === 'complete'", "the reloaded page")
+        self.search(page, "early")
+        page.run("release()")
+        self.see(page, "333")
+
+    def test_a_time_without_a_journal_has_no_data(self):
+        page = self.open(self.grid)
+        self.search(page, "@-5s")
+        self.see(page, "No data for", where="problem")
+        self.see(page, "no data", where="source")
 
     def test_strings_are_not_numbers_and_open_in_full(self):
         essay = "ab" * 2000 + "the end"
@@ -153,6 +173,11 @@ class Snapshots(SharedBrowserCase):
         best = self.label(grid, "best")
         self.search(page, "@best")
         self.wait_for_file(best)
+        self.see(page, "snapshot best", where="source")
+        moved, best = best, self.label(grid, "best")
+        self.see(page, f"snapshot {moved}", where="source")
+        self.search(page, "@best")
+        self.wait_for_file(best)
 
         grid.mcomp("snapshot", "restore", "--yes", "first")
         self.search(page, "@newest")
@@ -161,6 +186,25 @@ class Snapshots(SharedBrowserCase):
         self.see(page, "Abandoned: a restore", "replaced by a restore")
         marks = ["abandoned" in row[0] for row in self.cells(page, "Snapshots")]
         self.assertEqual(marks, [True] * (len(marks) - 1) + [False])
+
+    def test_a_time_in_an_outage_has_unknown_data(self):
+        grid = self.enterContext(JournaledGrid(nodes=2, snapd=True))
+        grid.mcomp("write", 0, "--text", "old")
+        wait_until(lambda: grid.mcomp("snapshot", "read", "@now", 0, 3, check=False).stdout == b"old")
+        grid.kill(1)
+        grid.mcomp("write", 0, "--text", "new")
+        page = self.open(grid)
+        idle(3.5)  # the last mark stands for 3 s
+        moment = f"@{time.time():.3f}"
+        grid.restart(1)
+        wait_until(lambda: grid.mcomp("snapshot", "read", "@now", 0, 3, check=False).stdout == b"new")
+
+        unknown = "the journals lack this moment, so its data is unknown"
+        done = grid.mcomp("snapshot", "read", moment, 0, 3, check=False)
+        self.assertEqual((done.stdout, unknown in done.stderr.decode()), (b"", True), done.stderr)
+        self.search(page, moment)
+        self.see(page, unknown, where="problem")
+        self.see(page, "no data", where="source")
 
 
 class Comparison(SharedBrowserCase):
@@ -189,6 +233,9 @@ class Comparison(SharedBrowserCase):
         self.search(page, "@{} .. @{}".format(*self.files))
         self.press(page, name)
         return page
+
+    def diff_table(self, name, *arguments):
+        return self.grid.mcomp("snapshot", "diff", "--table", name, *arguments, check=False)
 
     def read_pages(self, count):
         """Returns the rows of all pages."""
@@ -233,6 +280,18 @@ class Comparison(SharedBrowserCase):
         self.press(page, "3.0")
         wait_until(lambda: [row[:2] for row in self.cells(page, "Elements")[:1]] == [[ids[50], "3.0"]], what="its row")
         self.see(page, self.files[0], where="source")
+
+        lines = self.diff_table("t", *self.files).stdout.decode().splitlines()
+        self.assertEqual(lines.pop(), "rows: 60 changed, 0 new, 1 gone, 939 the same")
+        self.assertCountEqual(lines, [f'{"gone" if one == "id 001" else "changed":7}  t["{one}"]' for one in ids])
+
+    def test_the_command_compares_a_table_that_a_snapshot_lacks(self):
+        done = self.diff_table("old", *reversed(self.files), "--json")
+        expected = [{"id": "5", "state": "new"}, {"rows": {"changed": 0, "new": 1, "gone": 0, "same": 0}}]
+        self.assertEqual((done.returncode, [json.loads(line) for line in done.stdout.splitlines()]), (3, expected))
+        self.assertIn(b"A has no table old", done.stderr)
+        self.assertEqual(self.diff_table("t", self.files[0], self.files[0]).returncode, 0)
+        self.assertIn(b"neither snapshot has a table prices", self.diff_table("prices", *self.files).stderr)
 
     def test_what_was_dropped_has_its_old_values(self):
         page = self.compare("dict/prices")
