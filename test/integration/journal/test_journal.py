@@ -36,6 +36,7 @@ CUTS = case.scale(10, least=3)
 OPERATIONS = case.scale(3000 if not sanitized() else 300, least=100)
 WRITERS = 4
 NODES = 3
+CHOICE_MARK, RESTORE_COMPLETE = 7, 3  # values of Recover.Choice and RestoreState
 
 
 class PowerCuts(unittest.TestCase):
@@ -322,6 +323,34 @@ class AsyncJournal(unittest.TestCase):
                 grid.start(0)
                 with Connection(grid.port()) as node:
                     self.assertEqual(node.call("read", address=0, length=3).get("read"), {"data": b"old"})
+
+    def test_a_node_at_a_mark_needs_no_restore(self) -> None:
+        """Node 0 has rolled back, and waits for node 1, as it does briefly in each automatic recovery."""
+        with Journaled(nodes=2, root='journal = "1s"  on_loss = "ask"', seed=SEED, snapd=True) as grid:
+            grid.mcomp("write", 0, "--text", "old")
+            self.assertEqual(take(grid)["status"], "OK")
+            wait_until(lambda: grid.mcomp("snapshot", "read", "@now", 0, 3, check=False).stdout == b"old")
+            grid.cut_power(0, 1)
+            grid.servers[0] = grid.launch(0)
+
+            def ask(**fields: int) -> dict:
+                try:
+                    with Connection(grid.port(0)) as node:
+                        return node.call("recover", **fields).get("recover", {})
+                except (OSError, Closed):
+                    return {}
+
+            marks = wait_until(lambda: ask().get("mark"), what="the journal to be read")
+            ask(choice=CHOICE_MARK, saved_file=marks[0]["first_ns"])
+            wait_until(lambda: ask().get("restore_state") == RESTORE_COMPLETE, what="the rollback")
+            for command in "status", "doctor":
+
+                def report(command: str = command) -> str | None:
+                    done = grid.mcomp("--timeout", "300ms", command, check=False)
+                    text = " ".join((done.stdout + done.stderr).decode().split())
+                    return text if "node 0 lost its" in text or "interrupted" in text else None
+
+                self.assertNotRegex(wait_until(report, what=command), "interrupted|1970-")
 
     def test_clients_wait_for_a_slow_disk(self) -> None:
         repeat_if_stalled(self, 1, lambda _: self.write_to_a_stuck_disk())
