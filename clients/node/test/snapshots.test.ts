@@ -52,6 +52,7 @@ async function testLabels(grid: Grid, servers: TestGrid): Promise<void> {
     await grid.restoreSnapshot("best");
     assert.equal((await grid.read(0, 6)).toString(), "before");
     assert.equal((await failure(grid.takeSnapshot({label: ""}))).status, "INVALID_ARGUMENT");
+    assert.equal((await failure(grid.deleteLabel("best\0other"))).status, "INVALID_ARGUMENT");
     rmSync(join(servers.directory, "snapshots", taken.name));
     const lost = (await grid.snapshots()).files.at(-1)!;
     assert.deepEqual([lost.name, lost.labels, lost.nodes, lost.header], [taken.name, ["best"], [], undefined]);

@@ -272,6 +272,8 @@ class Clients(unittest.TestCase):
         self.assertRaises(mcomp.NotFound, self.grid.resolve_label, "python")
         self.assertRaises(mcomp.NotFound, self.grid.delete_label, "python")
         self.assertRaises(mcomp.InvalidArgument, self.grid.take_snapshot, label="")
+        self.assertRaises(mcomp.InvalidArgument, self.grid.take_snapshot, label="python\0other")
+        self.assertRaises(mcomp.InvalidArgument, self.grid.delete_label, "python\0other")
 
 
 if __name__ == "__main__":
