@@ -47,7 +47,7 @@ class Terminals(unittest.TestCase):
             ):
                 self.assertIn("]0;title", self.terminal_output(*form, *command))
         for table in ("json", "csv", "tsv"):
-            self.assertIn("]0;title", self.terminal_output("dict", "save", "d", "-", "--format", table))
+            self.assertIn("]0;title", self.terminal_output("dict", "save", "d", "-", "--format", table, "--no-types"))
         self.assertEqual(json.loads(self.terminal_output("--json", "dict", "get", "d", HOSTILE))["value"], HOSTILE)
         self.assertEqual(self.grid.mcomp("dict", "get", "d", HOSTILE).stdout.decode(), HOSTILE + "\n")
 
