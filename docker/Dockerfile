@@ -35,7 +35,7 @@ RUN apt-get -q update \
     && rm -rf /etc/mcomp/mcomp.cfg /packages/* /var/lib/apt/lists/* /var/cache/apt/* /var/cache/debconf/*-old /var/lib/dpkg/*-old /var/log/apt \
         /var/log/dpkg.log /usr/share/locale/*/LC_MESSAGES/wget* /usr/share/info/wget*
 # Late, so that another version or commit leaves the layers above as they are.
-ARG VERSION=0.9.0
+ARG VERSION=0.10.0
 ARG REVISION=unknown
 ARG CREATED=unknown
 LABEL org.opencontainers.image.title="mcomp" \

@@ -343,7 +343,7 @@ MCOMP_API MCOMP_MUST_CHECK enum mcomp_status mcomp_queue_restore_end(struct mcom
                                                                      enum mcomp_restore_phase phase, uint32_t timeout_ms, mcomp_callback callback,
                                                                      void *arg, struct mcomp_error *error);
 
-/** Version of the library, "0.9.0". */
+/** Version of the library, "0.10.0". */
 MCOMP_API const char *mcomp_version(void);
 
 #ifdef __cplusplus

@@ -49,7 +49,7 @@ spec:
                 matchLabels: { app.kubernetes.io/name: mcomp }
       containers:
         - name: mcomp
-          image: mcomp:0.9.0
+          image: mcomp:0.10.0
           command: [mcomp, run, --listen, "*"]
           env:
             - name: MCOMP_HOST

@@ -6,7 +6,7 @@ import {encodeRequest, toTimeout} from "../wire/frame.js";
 
 export const HELLO_ID = 1;
 const PROTOCOL_VERSION = 1;
-const LIBRARY = "mcomp-node/0.9.0"; // as servers are told
+const LIBRARY = "mcomp-node/0.10.0"; // as servers are told
 const MESSAGE_MIN = 4096n;
 const OLD_SERVERS = /^mcomp[^/]*\/0\.[0-8]\./; // these would ignore fields that they do not know
 
