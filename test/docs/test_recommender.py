@@ -27,8 +27,9 @@ from numpy.testing import assert_array_equal
 
 from lib import case
 from lib.grid import Grid, JournaledGrid, program
-from lib.names import NamesPairs
+from lib.names import NamesGrid
 from lib.python_client import mcomp
+from lib.replicated import ReplicatedGrid
 from lib.snapshots import assert_in_time, repeat_if_late
 from lib.tables import Array, export_sorted
 from lib.waiting import PATIENCE_S
@@ -53,7 +54,7 @@ class Search(NamedTuple):
     models: slice  # those that it may have seen
 
 
-class SecureGrid(JournaledGrid, NamesPairs):
+class SecureGrid(JournaledGrid, NamesGrid, ReplicatedGrid):
     """Two copies, a journal, TLS and users."""
 
 
