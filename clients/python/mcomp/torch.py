@@ -42,6 +42,16 @@ class Bags(NamedTuple):
     per_sample_weights: Tensor | None = None
 
 
+def _copy_bags(bags: Bags) -> Bags:
+    """Copies the offsets and the weights, whose buffers the caller may reuse. Learned weights stay in their graph."""
+    ids, offsets, weights = bags
+    if offsets is not None:
+        offsets = torch.as_tensor(offsets, dtype=torch.int64).clone()
+    if weights is not None and not weights.requires_grad:
+        weights = weights.clone()
+    return Bags(ids, offsets, weights)
+
+
 class Prefetched:
     """A batch whose rows are being read. Returned by :meth:`EmbeddingCollection.prefetch`."""
 
@@ -322,8 +332,9 @@ class EmbeddingCollection(_TableModule):
     @torch.compiler.disable  # type: ignore[untyped-decorator]
     def prefetch(self, batch: Mapping[str, Any]) -> Prefetched:
         """Start to read a batch's rows in the background, and return an object to pass in place of the batch. Call this
-        after the current batch's forward pass, and leave the batch's tensors unchanged.
+        after the current batch's forward pass.
 
         The result is the same as without it, since rows that this process or its ``DistributedDataParallel`` changes
         meanwhile are read again."""
-        return Prefetched(self, dict(batch), Prefetch(self._create_lookups(batch)))
+        saved = {feature: _copy_bags(value) if isinstance(value, Bags) else value for feature, value in batch.items()}
+        return Prefetched(self, saved, Prefetch(self._create_lookups(batch)))

@@ -88,7 +88,8 @@ class Modules(GridCase):
 
     def test_optimizers_that_are_refused(self):
         module, with_tables = Embedding(self.create_table()), mcomp.torch.with_tables
-        self.assertRaisesRegex(ValueError, "has no optimizer", create_optimizer, Embedding(self.create_table(4, None)))
+        frozen = Embedding(self.create_table(4, None))
+        self.assertRaisesRegex(ValueError, "has no optimizer.*frozen, omit with_tables", create_optimizer, frozen)
         self.assertRaisesRegex(TypeError, "LBFGS", with_tables, torch.optim.LBFGS(module.parameters()))
         scheduler = torch.optim.lr_scheduler.StepLR(torch.optim.SGD(module.parameters()), 1)
         self.assertRaisesRegex(ValueError, "before you create a scheduler", with_tables, scheduler.optimizer)
@@ -157,12 +158,28 @@ class Modules(GridCase):
         table = self.create_table()
         module, other = EmbeddingCollection({"a": table}), Embedding(self.grid.table(table.name))
         optimizer, ids = create_optimizer(other), torch.arange(9)
-        for change in lambda: None, lambda: train(other, optimizer), lambda: table.add_at(5, 1):
+        self.grid.take_snapshot(label="untrained")
+        module.requires_grad_(False)  # prefetch() would skip the rows of a training batch, which are about to change
+        for change in (
+            lambda: None,
+            lambda: train(other, optimizer),
+            lambda: table.add_at(5, 1),
+            lambda: self.grid.restore_snapshot("untrained", tables=[table.name]),
+        ):
             ahead = module.prefetch({"a": ids})
             ahead._reads._future.result()
             change()
             for _ in range(2):
                 assert_array_equal(module(ahead)["a"].detach(), table[ids])
+
+    def test_buffers_may_be_reused_after_a_prefetch(self):
+        module = EmbeddingCollection({"a": self.create_table()}, mode="sum")
+        for offsets in torch.tensor([0, 1]), np.array([0, 1]), [0, 1]:
+            bags = mcomp.torch.Bags(torch.arange(3), offsets, torch.ones(3))
+            expected, ahead = module({"a": bags})["a"], module.prefetch({"a": bags})
+            for buffer in bags:
+                buffer[1] = 2
+            self.assertTrue(torch.equal(module(ahead)["a"], expected))
 
     def test_a_module_is_collected(self):
         module = Embedding(self.create_table())

@@ -14,6 +14,7 @@ from .._base import wire
 from .._base.hooks import report_warning
 from .._data import region_requests
 from .._data.driver import Steps
+from .._tables.activity import record_restore
 from .._tables.description import parse_arguments
 from ..errors import Error, InvalidArgument, NotFound, Outcome, Span, Status, make_error
 from . import files
@@ -97,6 +98,7 @@ def run_job(options: Options, spec: dict[str, Any], timeout: float) -> Steps[Res
         text = f"{error}; its outcome is unknown{REPEAT_ADVICE if 'whole_grid' in spec else ''}"
         raise make_error(status, text, node=error.node, spans=changed) from None
     finally:
+        record_restore()
         if "whole_grid" in spec:
             options.near_caches.invalidate_all()
     if state.status == Status.CANCELLED:  # the node has stopped before the job changed anything

@@ -28,3 +28,9 @@ def get_activity(config: Any, region: str) -> Activity:
     """Returns the activity of the table in this region of a grid."""
     key = config.grid, config._listed[0].address, region
     return _activities.get(key) or _activities.setdefault(key, Activity())
+
+
+def record_restore() -> None:
+    """Counts the restore of a snapshot as a change of every table, so that prefetched rows are read again."""
+    for activity in _activities.copy().values():
+        activity.record_change(is_step=False)

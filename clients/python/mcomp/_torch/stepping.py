@@ -75,7 +75,10 @@ def with_tables(optimizer: OptimizerT) -> OptimizerT:
     trained = [member for member in members if member.module.rows.table.optimizer]
     if members and not trained:
         name = members[0].module.rows.table.name
-        raise ValueError(f"the table {name!r} has no optimizer: create it with one, such as optimizer=mcomp.Adagrad()")
+        raise ValueError(
+            f"the table {name!r} has no optimizer: to train it, create it with one, such as optimizer=mcomp.Adagrad(). "
+            "To keep it frozen, omit with_tables(), or pass the optimizer only the parameters that require a gradient"
+        )
     if isinstance(optimizer, torch.optim.LBFGS):
         raise TypeError("LBFGS evaluates the model several times in a step, so it cannot train tables")
     if any("initial_lr" in group for group in optimizer.param_groups):
