@@ -321,7 +321,7 @@ class EmbeddingCollection(_TableModule):
     def forward(self, batch: Mapping[str, Any] | Prefetched) -> dict[str, Tensor]:
         """Return the rows of each feature in the batch: one for each id, or for each bag of :class:`Bags`."""
         if not isinstance(batch, Prefetched):
-            return self._look_up(batch)
+            return self._look_up(batch)  # type: ignore[no-any-return]
         return self._use_prefetched(batch)  # type: ignore[no-any-return]
 
     @torch.compiler.disable  # type: ignore[untyped-decorator]
