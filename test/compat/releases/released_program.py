@@ -5,6 +5,7 @@ It opens the grid that its argument names. Each line of input is a JSON list wit
 its arguments. The response is a line with {"value": …} or {"error": …}."""
 
 import json
+import pickle
 import sys
 
 import mcomp
@@ -18,6 +19,12 @@ class Program:
 
     def grow(self, name, length):
         self.grid.grow_region(name, length)
+
+    def pickle_table(self, name):
+        """Returns the pickle of a table's handle in hexadecimal. A model that torch.save() has stored contains one."""
+        table = self.grid.table(name, width=1, optimizer=mcomp.SGD(lr=1), scale=0)
+        table.step([7], [[1]])
+        return pickle.dumps(table.shared() if hasattr(table, "shared") else table).hex()
 
     def fill(self, region, first, count):
         """Stores values of 3,900 bytes in the dictionary, queue or log of a region, with the same handle each time."""

@@ -4,6 +4,7 @@
 and are dropped. The memory around the structures then gets new owners, whose bytes must never change."""
 
 import os
+import pickle
 import random
 import unittest
 
@@ -129,6 +130,21 @@ class StaleHandles(unittest.TestCase):
     @case.only_in_full_runs
     def test_clients_grow_the_structures(self):
         self.check_history("off")
+
+    def test_a_table_that_the_last_release_pickled(self):
+        grid = self.enterContext(Grid(nodes=1, segment_size=K))
+        client = self.enterContext(mcomp.Grid(grid.config, timeout=PATIENCE_S))
+        program = PythonProgram(RELEASES["released"], grid.config)
+        self.addCleanup(program.close)
+        options = {"width": 1, "optimizer": mcomp.SGD(lr=1), "scale": 0}
+        client.table("created here", **options)
+        for name in "created here", "created by the release":
+            table = pickle.loads(bytes.fromhex(program.pickle_table(name)))
+            table.step([7], [[2]])
+            self.assertEqual(table[7].tolist(), [-3])
+            client.table(name).drop()
+            client.table(name, **options)
+            self.assertRaisesRegex(mcomp.NotFound, "was dropped", table.step, [7], [[2]])
 
 
 if __name__ == "__main__":

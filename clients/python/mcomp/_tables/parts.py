@@ -39,6 +39,9 @@ class TableParts(Structure):
     # How many existing rows, and how many new ones, a node takes in one request. Nodes of version 0.9 do not report it.
     # Any guess is safe, since the rows that a node has not taken are sent again.
     step_rows, step_new_rows = 512, 256
+    # The id and creation time of the table that this handle may change. A handle that version 0.9 has pickled, as in a
+    # saved model, has neither, and adopts the table that it finds first.
+    table_id = created_ns = 0
 
     def __init__(self, grid: Any, name: str, fields: dict[str, Any], size: Size | None, nodes: int | None) -> None:
         super().__init__(grid, "dict/", name, size, {})
@@ -51,7 +54,6 @@ class TableParts(Structure):
         self.must_exist, self.expected = "width" not in fields, fields
         self.description = Description() if self.must_exist else add_defaults(self.name, fields)
         self.tracks_idle = self.description.track_idle
-        self.table_id = self.created_ns = 0  # of the table that this handle may change
         self.new_share = 1.0  # of the rows in recent steps, which limits how many a node takes at once
 
     @property
@@ -92,7 +94,8 @@ class TableParts(Structure):
         table_id = get_table_id(layout)
         if table_id == self.table_id:
             return
-        if table_id & 0xFFFFFFFF == self._hash_name() and layout.parts[0].info.created_ns > self.created_ns:
+        is_newer = self.table_id != 0 and layout.parts[0].info.created_ns > self.created_ns
+        if is_newer and table_id & 0xFFFFFFFF == self._hash_name():
             self.unshare_layout()
             self.layout = None  # a restore may replace that table
             raise NotFound(
