@@ -21,7 +21,7 @@ import (
 
 const (
 	protocolVersion = 1
-	library         = "mcomp-go/0.10.0"      // as servers are told
+	library         = "mcomp-go/0.10.0"     // as servers are told
 	connectUsual    = 2 * time.Second       // of one attempt, Hello included
 	backoffFirst    = 10 * time.Millisecond // a restarted server is there again soon
 	backoffLast     = time.Second           // thousands of clients of a dead node must not be a load
