@@ -44,6 +44,7 @@ static bool handle_status(const struct query *call, const Mcomp__V1__Response *r
         .responds = true,
         .is_current = !status->lost_ns && (role == MCOMP_COPY_ROLE_PRIMARY || role == MCOMP_COPY_ROLE_BACKUP),
         .is_alone = role == MCOMP_COPY_ROLE_PRIMARY && status->copies < 2,
+        .has_difference = status->comparison && status->comparison->differing_bytes > 0,
         .is_outdated = status->node != query->node || !is_same_grid ||
                        (!status->joining && status->location &&
                         status->location->addresses_hash != preflight_hash_addresses(query->config, joined)),
@@ -171,6 +172,12 @@ static enum mcomp_status check_copy(const struct preflight *state, const struct 
 {
     const struct server_report *own = &state->server[server], *partner = &state->server[server ^ 1u];
     const char *host = plan->before.host[plan_machine_of(&plan->before, server)];
+    /* Choosing a copy needs both in sync, so without that there is nothing to wait for. */
+    if (own->is_current && partner->is_current && (own->has_difference || partner->has_difference))
+        return err_set(err, MCOMP_FAILED_PRECONDITION,
+                       "the copies of node %u were found to differ, and %s may have the right one: "
+                       "run 'mcomp doctor', and choose a copy first",
+                       server / 2, host);
     if (plan->config->copies < 2 ? own->responds
                                  : partner->is_current && !own->is_alone && !plan_moves(plan, server ^ 1u))
         return MCOMP_OK;

@@ -11,6 +11,7 @@ struct preflight {
         bool responds;
         bool is_current;                          /* it is a primary or an in-sync backup */
         bool is_alone;                            /* it is a primary without a backup */
+        bool has_difference;                      /* it has recorded a difference between its node's copies */
         bool is_outdated;                         /* it has other addresses than the file */
         bool has_other_size;                      /* its segment_size or nodes differs from the file */
         uint32_t access_hash;                     /* its config_hash_access(), or 0 if unknown */

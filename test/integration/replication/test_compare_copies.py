@@ -21,7 +21,7 @@ from lib.durable import DurableGrid
 from lib.grid import Port, program
 from lib.pairs import segment_data
 from lib.python_client import mcomp
-from lib.replicated import HOME, SECOND, ReplicatedGrid
+from lib.replicated import HOME, SECOND, LoopbackHosts, ReplicatedGrid
 from lib.stalls import Late, repeat_if_stalled
 from lib.waiting import PATIENCE_S, wait_until
 
@@ -161,6 +161,28 @@ class Differences(unittest.TestCase):
                     check(grid, 3, keeps_flipped=False)
                     check(grid, SIZE - 1, keeps_flipped=True)  # in a page that was never written
                 grid.assert_journals_match_memory()
+
+        repeat_if_stalled(self, STALL_S, attempt)
+
+    def test_no_machine_is_replaced_before_a_copy_is_chosen(self):
+        def attempt(_):
+            with LoopbackHosts(segment_size=SIZE) as grid, without_resyncs(grid):
+
+                def replace(machine, *options):
+                    hosts = grid.snapshot_host(machine), "127.0.9.9"
+                    return grid.mcomp("machine", "replace", "--dry-run", *options, *hosts, check=False)
+
+                wait_for_result(grid, 0)
+                flip(grid, 0, HOME, STRIPE)
+                self.assertIn("bad", dict(run_doctor(grid, "--compare")))
+                for machine in 0, 1:
+                    refusal = replace(machine)
+                    self.assertEqual(refusal.returncode, 1)
+                    self.assertIn(b"the copies of node 0 were found to differ", refusal.stderr)
+                self.assertEqual(replace(1, "--force").returncode, 0)
+                self.assertEqual(replace(2).returncode, 0, "this machine has no copy of node 0")
+                keep(grid, 0, SECOND)
+                wait_until(lambda: replace(1).returncode == 0, what="the plan to be accepted")
 
         repeat_if_stalled(self, STALL_S, attempt)
 
