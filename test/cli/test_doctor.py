@@ -109,6 +109,10 @@ class Doctor(unittest.TestCase):
             wait_until(lambda: b"the CA, as node 1's second process has it, expires" in grid.mcomp("status").stderr, what="a warning of status")
             grid.kill_snapshot_process(2, SECOND)
             self.wait_for_finding(grid, "snapshots", "^bad .*start 'mcomp-snapd --node 2 --second'", "5s")
+            # After a takeover, the finding is about the snapshot process next to the new primary.
+            grid.kill_process(2, HOME)
+            grid.kill_snapshot_process(2, HOME)
+            self.wait_for_finding(grid, "snapshots", f"^bad .*:{grid.second_snapshot_ports[2].number}: .*every snapshot fails$", "1s")
 
     @case.only_in_full_runs
     def test_a_council_loses_its_members(self) -> None:

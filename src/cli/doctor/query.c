@@ -34,10 +34,31 @@ static void query_diagnosis(struct checked_process *process, struct mcomp *grid,
         process->status == MCOMP_OK ? REASON_NONE : reason_of_error(grid, process->node, &process->error);
 }
 
+/** Queries the snapshot process that acts for the node. If that search fails at the node's other machine, queries the
+ *  process next to this server, so that an error is about the one that snapshots need. */
+static enum mcomp_status query_acting_snapd(struct checked_process *process, uint64_t timeout_ns, struct err *err)
+{
+    const struct config *config = process->doctor->config;
+    struct exchange exchange;
+    uint64_t deadline_ns = exchange_deadline(timeout_ns);
+    enum mcomp_status status = exchange_open(&exchange, config, NULL, process->node, deadline_ns, err);
+    if (status == MCOMP_OK)
+        status = exchange_ask_round(&exchange, true, deadline_ns, &process->round, err);
+    if (status != MCOMP_OK && process->state->has_responded && exchange.second != process->is_second &&
+        config->node[process->node].second_snapshot_address.host[0]) {
+        exchange_close(&exchange);
+        deadline_ns = exchange_deadline(timeout_ns);
+        status = exchange_open_process(&exchange, config, NULL, process->node, process->is_second, deadline_ns, err);
+        if (status == MCOMP_OK)
+            status = exchange_ask_round(&exchange, true, deadline_ns, &process->round, err);
+    }
+    exchange_close(&exchange);
+    return status;
+}
+
 static void query_node(struct checked_process *process, uint32_t timeout_ms)
 {
     const struct doctor *doctor = process->doctor;
-    struct exchange exchange = {0};
     struct err err;
     if (process->state->has_responded) {
         query_diagnosis(process, doctor->grid, timeout_ms);
@@ -51,14 +72,11 @@ static void query_node(struct checked_process *process, uint32_t timeout_ms)
                                                     &process->recovery_error) == MCOMP_OK;
     if (!doctor->config->node[process->node].snapshot_address.host[0])
         return;
-    uint64_t deadline_ns = exchange_deadline((uint64_t)timeout_ms * NS_PER_MS);
-    if (exchange_open(&exchange, doctor->config, NULL, process->node, deadline_ns, &err) != MCOMP_OK ||
-        exchange_ask_round(&exchange, true, deadline_ns, &process->round, &err) != MCOMP_OK) {
+    if (query_acting_snapd(process, (uint64_t)timeout_ms * NS_PER_MS, &err) != MCOMP_OK) {
         snprintf(process->snapshot_problem, sizeof process->snapshot_problem, "%s", err.text);
         process->snapshot_reason = err.reason;
         process->is_snapshot_denied = err.code == MCOMP_PERMISSION_DENIED;
     }
-    exchange_close(&exchange);
 }
 
 static void *query_all_links(void *arg)
