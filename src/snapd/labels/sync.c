@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/parallel.h"
 #include "config/addresses.h"
 #include "snapclient/ask_all_nodes.h"
 #include "snapd/exchange.h"
@@ -36,22 +37,40 @@ static bool is_covered(const struct queries *queries, uint32_t node)
     return responses == count_processes(queries, node);
 }
 
-/** Sends the request to all processes, or for a retry, to those that have timed out and are needed. */
+/** The requests for all home processes, or for all second processes. */
+struct side_requests {
+    struct queries *queries;
+    int side;
+    uint64_t timeout_ns;
+    const exchange_request *request[GRID_NODES_MAX]; /* by node; NULL to skip it */
+};
+
+static void *query_side(void *arg)
+{
+    const struct side_requests *requests = arg;
+    struct queries *queries = requests->queries;
+    query_each_node(queries->side[requests->side], queries->config, queries->proxy, requests->request,
+                    MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_SYNC_LABELS, requests->timeout_ns);
+    return NULL;
+}
+
+/** Sends the request to all processes, or for a retry, to those that have timed out and are needed. All are queried at
+ *  once, because a dead machine has a process on each side, and would otherwise cost two timeouts. */
 static void send_requests(struct queries *queries, const exchange_request *request, bool is_retry, uint64_t timeout_ns)
 {
+    struct side_requests requests[2];
     for (int side = 0; side < 2; side++) {
-        const exchange_request *requests[GRID_NODES_MAX] = {0};
+        requests[side] = (struct side_requests){.queries = queries, .side = side, .timeout_ns = timeout_ns};
         for (uint32_t node = 0; node < queries->nodes; node++) {
             struct node_query *query = &queries->side[side][node];
             query->is_pinned = true;
             query->second = side;
             if (side < count_processes(queries, node) &&
                 (!is_retry || (query->err.code == MCOMP_DEADLINE_EXCEEDED && !is_covered(queries, node))))
-                requests[node] = request;
+                requests[side].request[node] = request;
         }
-        query_each_node(queries->side[side], queries->config, queries->proxy, requests,
-                        MCOMP__SNAPSHOT__V1__RESPONSE__RESULT_SYNC_LABELS, timeout_ns);
     }
+    run_parallel(query_side, requests, sizeof *requests, 2);
 }
 
 /** Merges the tables of a node's processes into sync->table, and records their errors. */
