@@ -102,11 +102,11 @@ enum mcomp_status incarnation_file_report_replaced(const struct incarnation_file
     return err_set(
         err, MCOMP_FAILED_PRECONDITION,
         "this machine was replaced: node %" PRIu32 "'s %s process has since started with another state "
-        "directory. Keep mcomp stopped here. Before you reuse the machine, run 'mcompd --node %" PRIu32
-        "%s --reset'. Only if the node has lost its data and this disk has it, stop the replacement instead, "
-        "and delete %s",
-        file->node, is_second ? "second" : "home", file->node, is_second ? " --second" : "",
-        format_path(file, MARKER_SUFFIX, path));
+        "directory. If this machine merely started without its disk, delete %s. Otherwise keep mcomp stopped "
+        "here, and run 'mcompd --node %" PRIu32 "%s --reset' before you reuse the machine. But if the node has "
+        "lost its data and this disk has it, stop the replacement, and delete that file",
+        file->node, is_second ? "second" : "home", format_path(file, MARKER_SUFFIX, path), file->node,
+        is_second ? " --second" : "");
 }
 
 enum mcomp_status incarnation_file_remove(const struct incarnation_file *file, struct err *err)

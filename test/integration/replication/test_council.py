@@ -593,6 +593,7 @@ class ReplacedMachines(unittest.TestCase):
                 server.killed = True
                 self.assertEqual(server.process.wait(PATIENCE_S), 1)
                 self.assertRegex(server.log(), "this machine was replaced.*'mcompd --node 0 --second --reset'")
+                self.assertRegex(server.log(), r"started without its disk, delete \S+\.0\.second\.replaced")
 
             def restart_and_serve() -> None:
                 grid.start_processes(process)
