@@ -38,8 +38,8 @@ static enum cli_exit report_success(const struct cli *cli, const char *file, uin
         return cli_json_done(cli, output_json(json_pack("{s:o, s:o, s:o, s:o}", "file", output_json_text(file),
                                                         "cut_utc_ns", output_json_number(cut_utc_ns), "table",
                                                         output_json_text(name), "rows", output_json_number(rows))));
-    printf("table %s is as of %s: %" PRIu64 " rows\n", OUTPUT_ESCAPED(name), snapshot_format_time(cut_utc_ns, when),
-           rows);
+    printf("table %s is as of %s: %" PRIu64 " row%s\n", OUTPUT_ESCAPED(name), snapshot_format_time(cut_utc_ns, when),
+           rows, rows == 1 ? "" : "s");
     return CLI_DONE;
 }
 
