@@ -98,6 +98,35 @@ class Modules(GridCase):
         self.assertRaisesRegex(RuntimeError, "began with lr=0", train, module, optimizer)
         self.assertRaisesRegex(RuntimeError, "omit step", module.step, lr=0.1)
 
+    def test_a_rate_of_zero_leaves_the_rows(self):
+        for own in mcomp.SGD(0.1), mcomp.Adagrad(0.1), mcomp.Adam(0.1):
+            module = Embedding(self.create_table(optimizer=own, scale=0))
+            train(module, mcomp.torch.with_tables(torch.optim.SGD([{"params": module.parameters(), "lr": 0}], 0.1)))
+            assert_array_equal(module.table[IDS], 0)
+            train(module, create_optimizer(module))
+            self.assertTrue((module.table[IDS] < 0).all())
+
+    def test_a_step_during_the_lookup_of_another_thread(self):
+        module = Embedding(self.create_table(scale=0))
+        optimizer, rows = create_optimizer(module), module.tables[0].rows
+        train(module, optimizer)
+
+        def train_and_copy():
+            """Trains at the point where the lookup is about to compare the parameter with its sample."""
+            del rows._copy_sample
+            with torch.enable_grad():
+                train(module, optimizer)
+            return rows._copy_sample()
+
+        rows._copy_sample = train_and_copy
+        with torch.no_grad():
+            module(IDS)
+        # PyTorch can crash if a thread reads a gradient that another thread is replacing.
+        with mock.patch.object(torch.nn.Parameter, "grad", mock.PropertyMock(side_effect=AssertionError)):
+            module(IDS)
+        train(module, optimizer)
+        assert_array_equal(module.table[IDS], -3)
+
     def test_a_failed_step_is_not_repeated(self):
         kept, dropped = self.create_table(scale=0), self.create_table(scale=0)
         module = EmbeddingCollection({"dropped": dropped, "kept": kept})

@@ -112,14 +112,17 @@ class Rows:
         return self.weight.data[:: max(1, len(self.weight) // CHECKED_ROWS)].to("cpu", copy=True)
 
     def check_values(self) -> None:
-        """Raises RuntimeError if the program has changed the parameter's values, which the table would ignore."""
-        sample, self._sample = self._sample, None
-        if self.is_automatic and sample is not None and not torch.equal(sample, self._copy_sample()):
+        """Raises RuntimeError if the program has changed the parameter's values, which the table would ignore. Lookups
+        in other threads call this too, so it ignores a difference that comes from a concurrent set_batch()."""
+        sample = self._sample
+        if not self.is_automatic or sample is None or torch.equal(sample, self._copy_sample()):
+            return
+        if sample is self._sample:
+            self._sample = None
             raise RuntimeError(
                 f"the parameter of the table {self.table.name!r} was changed, but it holds only a copy of the last "
                 "batch's rows: leave it out when you clamp, perturb or average weights, and assign to table[ids] instead"
             )
-        self._sample = sample
 
     def begin_lookup(self, weight: Tensor, is_training: bool) -> None:
         """Call this before each lookup that needs a gradient, with the module's current parameter."""
@@ -132,8 +135,10 @@ class Rows:
             self._guarded_id = id(self.weight)
             self.weight.register_hook(_WeakHook(self._check_origin))
         self.has_lookup = True
-        is_discarded = is_training and self.weight.grad is None
-        if self.phase is Phase.PENDING and self.optimizer() is None and (self.is_passed_over or is_discarded):
+        # Reading `grad` can crash PyTorch while another thread replaces it, so this test comes first.
+        if self.phase is not Phase.PENDING or self.optimizer() is not None:
+            return
+        if self.is_passed_over or (is_training and self.weight.grad is None):
             self.phase = Phase.TAKEN
             self.count_miss(f"give its module's parameters to an optimizer, and call {NEW_FORM}")
 
@@ -157,7 +162,7 @@ class Rows:
 
     def set_batch(self, ids: Array, values: Tensor, gradient: Tensor | None) -> None:
         """Replaces the rows and their gradient."""
-        self.ids, self.weight.grad, self.hidden = ids, None, None
+        self.ids, self.weight.grad, self.hidden, self._sample = ids, None, None, None
         # Graphs that use the parameter keep its old shape. Only a change of type detaches it from them.
         self.weight.data = values.new_empty(0, dtype=torch.float64)
         self.weight.data = values

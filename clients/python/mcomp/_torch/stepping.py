@@ -120,7 +120,7 @@ def _follow_schedule(optimizer: Optimizer, member: Member, update: Update) -> No
             "optimizer with its full rate, and lower that afterwards"
         )
     assert table.optimizer is not None
-    update.lr = table.optimizer.lr * (rate / base if base else 1.0)
+    update.lr = table.optimizer.lr * (rate / base if rate else 0.0)
     if isinstance(table.optimizer, Adam):
         update.number = member.group.get(STEP_COUNTS, {}).get(member.key, 0) + 1
 
