@@ -59,7 +59,8 @@ class _TableBase(Handle):
     _is_open = False
     _PICKLE_ERROR = (
         "a pickle or copy of an mcomp table would have no rows: keep them with table.export() or a snapshot, "
-        "or pass table.shared() to the workers of joblib, Ray or dask"
+        "or pass table.shared() to the workers of joblib, Ray or dask. In Lightning, leave the table out with "
+        "save_hyperparameters(ignore=...)"
     )
 
     def __init__(self, parts: TableParts, optimizer: Optimizer | None) -> None:
