@@ -226,10 +226,10 @@ class Examples(unittest.TestCase):
             self.grid.mcomp("log", "append", "orders", "x")
         elif where == "array show":
             self.grid.mcomp("region", "create", "weights", "--type", "f4", "--shape", "20x8", "--node", 1)
-        elif where.startswith(("table ", "mcomp-table")):
+        elif where.startswith(("table ", "mcomp-table", "snapshot diff")):
             write_table_files(self.grid.directory)
             self.grid.mcomp("table", "load", "users", self.grid.path("ids.npy"), self.grid.path("rows.npy"))
-            if where in ("table save", "mcomp-table.1"):
+            if where in ("table save", "mcomp-table.1", "snapshot diff"):
                 self.grid.mcomp("snapshot", "now", "--label", "best")
         elif where in ("snapshot unlabel", "snapshot restore", "mcomp-snapshot.1"):
             for name in ("weights", "bias"):

@@ -325,7 +325,7 @@ const struct command command_snapshot_diff = {
                    "are fetched from a node that has them.",
     .examples = "  mcomp snapshot diff yesterday.mcsnap today.mcsnap\n"
                 "  mcomp --json snapshot diff yesterday.mcsnap today.mcsnap | jq .length\n"
-                "  mcomp snapshot diff best newest --table items",
+                "  mcomp snapshot diff best newest --table users",
     .options = ARG_TABLE(diff_options),
     .operands = ARG_TABLE(diff_operands),
     .settings_bytes = sizeof(struct diff_settings),
