@@ -176,6 +176,29 @@ class Running(DevCase):
             opener.open(page + "api/grid", timeout=PATIENCE_S)
         self.assertIsNone(self.start(*SMALL, "--no-web").ready["web"])
 
+    def test_clients_that_have_left_cost_no_search_for_their_user(self):
+        """Such searches read /proc/net/tcp, and made a busy server fall behind its clients for good."""
+        dev = self.start(*SMALL, "--no-web")
+        server, clients = dev.ready["processes"]["mcompd-0"], 100
+        counters = pathlib.Path(f"/proc/{server['pid']}/io")
+        if not counters.exists():
+            self.skipTest("this kernel does not count the bytes that a process reads")
+
+        def count_read_bytes():
+            return int(re.search(r"rchar: (\d+)", counters.read_text(encoding="ascii"))[1])
+
+        os.kill(server["pid"], signal.SIGSTOP)
+        try:
+            before = count_read_bytes()
+            for _ in range(clients):
+                socket.create_connection(("127.0.0.1", server["port"])).close()
+        finally:
+            os.kill(server["pid"], signal.SIGCONT)
+        with socket.create_connection(("127.0.0.1", server["port"]), PATIENCE_S) as last:
+            last.sendall(GRPC_REQUEST)
+            self.assertTrue(last.recv(1))
+        self.assertLess(count_read_bytes() - before, clients * clients * 50)  # each socket has a line of 150 bytes
+
     def test_other_users_need_the_option(self):
         if subprocess.run(["setpriv", "--reuid=1234", "true"], capture_output=True, check=False).returncode:
             self.skipTest("needs root")
