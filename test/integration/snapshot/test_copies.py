@@ -306,13 +306,14 @@ class ByName(unittest.TestCase):
             with open(grid.path("newest.mcsnap"), "rb") as file:
                 self.assertTrue(file.read() == piped)
 
-    def test_local_file_takes_precedence(self):
+    def test_local_file_takes_precedence_unless_named_newest(self):
         with machines(2) as grid:
             first, second = self.take(grid, b"one"), self.take(grid, b"two")
             self.mcomp(grid, "snapshot", "fetch", first, second)
             self.assertEqual(self.mcomp(grid, "snapshot", "read", second, 70000, 3).stdout, b"one")
             os.rename(os.path.join(grid.path("here"), second), os.path.join(grid.path("here"), "newest"))
-            self.assertEqual(self.mcomp(grid, "snapshot", "read", "newest", 70000, 3).stdout, b"one")
+            self.assertIn(b"both a local file", self.mcomp(grid, "snapshot", "read", "newest", 70000, 3, code=1).stderr)
+            self.assertEqual(self.mcomp(grid, "snapshot", "read", "./newest", 70000, 3).stdout, b"one")
             self.assertEqual(self.mcomp(grid, "snapshot", "read", second, 70000, 3).stdout, b"two")
 
     def test_damaged_chunk_is_fetched_from_another_node(self):
