@@ -107,10 +107,7 @@ function drawLegend() {
             unknown,
             swatch("var(--never)", "zero", "wide"),
             ...kinds().map(([name, colour]) => swatch(colour, name, "wide")),
-            swatch(
-                "var(--lit)",
-                grid.base ? "changed" : grid.moment ? "something else now" : "just changed",
-            ),
+            swatch("var(--lit)", grid.base ? "changed" : grid.moment ? "something else now" : "just changed"),
         );
         return;
     }
