@@ -41,6 +41,8 @@ FEATURES = {
     "added_node": "0.4",
     "long_names": "0.6",
     "tables": "0.9",
+    "tracking_tables": "0.10",
+    "logged_updates": "0.10",
 }
 LARGE_FEATURES = {"split_dictionaries": "0.4", "long_values": "0.6", "large_directory": "0.6"}
 

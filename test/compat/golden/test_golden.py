@@ -97,6 +97,11 @@ class Reader:
     def tables(self, name: str, _: object) -> object:
         return fingerprint_table(self.client.table(name))
 
+    def tracking_tables(self, name: str, _: object) -> object:
+        """Returns how many rows are older than a century, and than a millisecond. This removes them."""
+        table = self.client.table(name)
+        return [table.remove_idle(100 * 365 * 86400), table.remove_idle("1ms", max_share=1)]
+
     def logs(self, name: str, _: object) -> object:
         return [[entry.number, fingerprint(entry.data)] for entry in self.client.log(name).read(wait=0)]
 

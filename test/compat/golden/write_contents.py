@@ -157,6 +157,21 @@ class Writer:
             del table[ids[0]]
             self.contents["tables"][name] = fingerprint_table(table)
 
+    def tracking_tables(self) -> None:
+        table = self.grid.table("tracking", 3, nodes=1, track_idle=True)
+        table[[self.stage, self.stage + 1]] = self.stage + 0.5
+        self.contents["tables"]["tracking"] = fingerprint_table(table)
+        self.contents["tracking tables"]["tracking"] = [0, len(table)]
+
+    def logged_updates(self) -> None:
+        """A journal records these updates as operations, since they are long enough."""
+        region = self.grid.create_region("logged", dtype="<f4", shape=(256, 32), exist_ok=True)
+        array = region.array()
+        array += 1 / 3
+        array *= 0.99
+        array[:, 3] = range(256)
+        self.contents["regions"]["logged"] = fingerprint(region.read())
+
     def long_names(self) -> None:
         for name in LONG_NAME, "ana@example.org":
             self.put(name, {str(self.stage): name}, size="1MiB")
