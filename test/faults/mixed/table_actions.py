@@ -93,7 +93,7 @@ def read_table(run: Scenario) -> None:
     run.counts["table reads"] += 1
 
 
-@action(2, when=stays_new)
+@action(4, when=stays_new)
 def remove_idle_rows(run: Scenario) -> None:
     """Renews two thirds of the rows after a pause. They must stay, unless the call is so slow that they become idle too."""
     if not (old := run.model[TABLE]):
