@@ -128,8 +128,8 @@ static uid_t find_tcp_user(int fd)
         return PEER_USER_UNKNOWN;
     const struct sockaddr_in6 peer = to_ipv6(&peer_name), own = to_ipv6(&own_name);
     uid_t user = query_sock_diag(&peer, &own);
-    /* A search would not find a client that has left. It takes so long that further clients would give up meanwhile,
-     * and the listener might never catch up with them. */
+    /* Do not search /proc for a client that has disconnected. The search would fail, and is so slow that further
+     * clients would time out meanwhile, and the listener might never catch up with them. */
     if (user != PEER_USER_UNKNOWN || poll(&(struct pollfd){.fd = fd, .events = POLLRDHUP}, 1, 0) > 0)
         return user;
     if (IN6_IS_ADDR_V4MAPPED(&peer.sin6_addr))

@@ -11,7 +11,7 @@
 
 #define PROBE_TIMEOUT_MS 300u
 #define PROBED_NODES 3u
-#define PROBED_ADDRESSES 4u /* of one host name */
+#define PROBED_ADDRESSES 4u /* How many addresses of a host name are tried. */
 
 static bool accepts_connections(const struct config_endpoint *endpoint)
 {

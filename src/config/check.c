@@ -47,7 +47,7 @@ struct check {
     const struct reading *reading;
     struct problems *problems;
     enum check_for reader;
-    bool has_capitals; /* An unknown name has capital letters, so it may be one that seems to be missing. */
+    bool has_capitals; /* An unknown name has capital letters. It may be a required key that was mistyped. */
     struct given given[SCHEMA_KEYS];
     uint32_t section_line[SECTION_UNKNOWN]; /* of the first section of the kind; nodes aside */
     struct map_node map[GRID_NODES_MAX];

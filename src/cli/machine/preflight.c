@@ -172,7 +172,7 @@ static enum mcomp_status check_copy(const struct preflight *state, const struct 
 {
     const struct server_report *own = &state->server[server], *partner = &state->server[server ^ 1u];
     const char *host = plan->before.host[plan_machine_of(&plan->before, server)];
-    /* Choosing a copy needs both in sync, so without that there is nothing to wait for. */
+    /* An operator can choose a copy only while both servers are in sync, so only then is the change refused. */
     if (own->is_current && partner->is_current && (own->has_difference || partner->has_difference))
         return err_set(err, MCOMP_FAILED_PRECONDITION,
                        "the copies of node %u were found to differ, and %s may have the right one: "

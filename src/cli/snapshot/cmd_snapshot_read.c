@@ -228,7 +228,7 @@ static enum cli_exit compare(const struct cli *cli, struct snapshot_reader *left
 
 struct row_printer {
     const struct cli *cli;
-    const char *name; /* of the table */
+    const char *name; /* the table's name */
     const struct table_format *format;
     bool has_failed;
 };

@@ -83,7 +83,7 @@ struct save {
     struct output_file files[2];
     FILE *streams[2];
     uint32_t characters; /* Of the longest text id. */
-    uint32_t checksum;   /* Of the rows that have been written. */
+    uint32_t checksum;   /* The CRC-32C of the rows that have been written. */
     uint64_t rows;
     struct npy_array array;
     uint8_t header[NPY_HEADER_BYTES_MAX];

@@ -34,7 +34,7 @@ static enum mcomp_status open_side(struct array *side, struct snapshot_reader *r
     return status == MCOMP_NOT_FOUND || status == MCOMP_FAILED_PRECONDITION ? MCOMP_OK : status;
 }
 
-/** Returns the format by which the rows can be compared, or NULL. */
+/** Returns the format that both snapshots' rows are read with, or NULL if the rows cannot be compared. */
 static const struct table_format *choose_format(const struct array *before, const struct array *after)
 {
     const struct table_format *a = before->fields ? &before->table->format : NULL,

@@ -13,7 +13,7 @@ extern const char *const row_state_names[ROW_STATES];
 struct table_comparison {
     struct array before, after;        /* Each has no fields if its snapshot has no such table. */
     const struct table_format *format; /* NULL if neither has the table, or if the widths or types of ids differ */
-    uint64_t rows[ROW_STATES];         /* set by table_comparison_run() */
+    uint64_t rows[ROW_STATES];         /* The number of rows in each state, after table_comparison_run(). */
 };
 
 /** Receives a row that differs. The id is valid only during the call. */

@@ -34,7 +34,8 @@ Mcomp__V1__Request *table_step_decode(const struct wire_request *envelope, struc
     if (!full || !step)
         return NULL;
 
-    /* The limit is below that of the generated decoder, which thus decides on all requests that come near it. */
+    /* This memory limit is lower than the generated decoder's. A request that exceeds it falls back to that decoder,
+     * so both decoders accept the same requests. */
     arena_limit(arena, (size_t)(change.end - change.at) + WIRE_DECODED_EXTRA_BYTES / 2);
     mcomp__v1__table_step__init(step);
     step->id = has_id ? unpack(&mcomp__v1__transaction_id__descriptor, id, arena) : NULL;

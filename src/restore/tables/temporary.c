@@ -55,7 +55,8 @@ static void format_derived_name(char temporary[MCOMP_REGION_NAME_BYTES], const c
 void temporary_choose_names(enum temporary_owner owner, const char *name, const char *target,
                             char temporary[MCOMP_REGION_NAME_BYTES], char retired[MCOMP_REGION_NAME_BYTES])
 {
-    /* A long name leaves no space for the numbers of many parts, so the temporary table must not get more either. */
+    /* A part's name is the table's name plus a number, so a long name limits the number of parts. The temporary name
+     * must allow no more parts than the real name, or they could not be renamed. */
     const size_t length = region_stored_name_length(target),
                  spread_max = strlen(REGION_DICT_PREFIX) + MCOMP_DICT_SPREAD_NAME_MAX;
     uint32_t random = 0;
@@ -124,7 +125,7 @@ void temporary_drop_abandoned(struct mcomp *grid, bool is_on_node, uint32_t time
         if (entry->state == REGION_DROPPED)
             (void)!region_remote_drop(&call, info, info->bytes, REGION_DROP_ANY);
         else if (first && first != entry)
-            continue; /* It goes with that region. */
+            continue; /* It is dropped together with the table's first region. */
         else if (!has_mark(table, NODE_MARK))
             drop_if_unlocked(&call, table);
         else if (is_on_node)

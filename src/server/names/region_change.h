@@ -36,7 +36,7 @@ struct region_runner {
     const struct config *config; /* the node's own, which knows how many nodes have joined */
     struct mcomp *grid;
     uint32_t timeout_ms; /* for each request to a node */
-    uint64_t give_up_ns; /* see struct retained_request */
+    uint64_t give_up_ns; /* when to stop waiting for free memory; see struct retained_request */
     /** As in struct region_policy. */
     enum mcomp_status (*check_progress)(void *arg, uint64_t address, uint64_t bytes, struct err *err);
     /** Reports that the work starts over, because the directory has changed. */
