@@ -90,6 +90,11 @@ class Modules(GridCase):
         module, with_tables = Embedding(self.create_table()), mcomp.torch.with_tables
         frozen = Embedding(self.create_table(4, None))
         self.assertRaisesRegex(ValueError, "has no optimizer.*frozen, omit with_tables", create_optimizer, frozen)
+        forgotten = Embedding(self.create_table(4, None, scale=0))
+        both = torch.nn.ModuleList([Embedding(self.create_table()), forgotten])
+        self.assertRaisesRegex(ValueError, "has no optimizer.*load its rows", create_optimizer, both)
+        forgotten.table[IDS] = 1
+        create_optimizer(both)
         self.assertRaisesRegex(TypeError, "LBFGS", with_tables, torch.optim.LBFGS(module.parameters()))
         scheduler = torch.optim.lr_scheduler.StepLR(torch.optim.SGD(module.parameters()), 1)
         self.assertRaisesRegex(ValueError, "before you create a scheduler", with_tables, scheduler.optimizer)

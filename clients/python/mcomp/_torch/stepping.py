@@ -17,6 +17,7 @@ from torch.optim.optimizer import register_optimizer_step_post_hook, register_op
 
 from .._tables.description import SGD, Adam, check_number
 from .._tables.reading import convert_floats
+from .._tables.table import Table
 from .._tables.together import run_together
 from .history import record_step
 from .module import RowsModule, all_modules
@@ -60,6 +61,11 @@ def _find_members(optimizer: Optimizer) -> list[Member]:
     return members
 
 
+def _is_all_zeros(table: Table) -> bool:
+    """Returns True if the table has neither rows nor initial weights, so that it is useless while it is frozen."""
+    return not table._parts.description.scale and len(table) == 0
+
+
 def with_tables(optimizer: OptimizerT) -> OptimizerT:
     """Make the optimizer's ``step()`` also step the tables whose modules' parameters it has, and return it::
 
@@ -73,12 +79,15 @@ def with_tables(optimizer: OptimizerT) -> OptimizerT:
         return optimizer
     members = _find_members(optimizer)
     trained = [member for member in members if member.module.rows.table.optimizer]
-    if members and not trained:
-        name = members[0].module.rows.table.name
-        raise ValueError(
-            f"the table {name!r} has no optimizer: to train it, create it with one, such as optimizer=mcomp.Adagrad(). "
-            "To keep it frozen, omit with_tables(), or pass the optimizer only the parameters that require a gradient"
-        )
+    for module, _, _ in members:
+        table = module.rows.table
+        if not table.optimizer and (not trained or _is_all_zeros(table)):
+            raise ValueError(
+                f"the table {table.name!r} has no optimizer: to train it, create it with one, such as "
+                "optimizer=mcomp.Adagrad(). To keep it frozen, "
+                f"{'load its rows first' if trained else 'omit with_tables()'}, or pass the optimizer only the "
+                "parameters that require a gradient"
+            )
     if isinstance(optimizer, torch.optim.LBFGS):
         raise TypeError("LBFGS evaluates the model several times in a step, so it cannot train tables")
     if any("initial_lr" in group for group in optimizer.param_groups):
