@@ -28,8 +28,8 @@ static void *query_node(void *arg)
     uint64_t deadline_ns = exchange_deadline(query->timeout_ns);
     enum mcomp_status status = MCOMP_OK;
     if (!target->exchange.config && target->is_pinned)
-        status = exchange_open_process(&target->exchange, query->config, query->proxy, query->node, target->second,
-                                       deadline_ns, &target->err);
+        status = (target->is_probe ? exchange_probe_process : exchange_open_process)(
+            &target->exchange, query->config, query->proxy, query->node, target->second, deadline_ns, &target->err);
     else if (!target->exchange.config)
         status = exchange_open(&target->exchange, query->config, query->proxy, query->node, deadline_ns, &target->err);
     target->second = target->exchange.second;

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "config/addresses.h"
 #include "net/link/resolver.h"
 #include "net/tls/files.h"
@@ -17,6 +18,7 @@
 
 #define ADDRESSES_MAX 8u
 #define CHANGING_NS UINT64_C(4000000000) /* for a node to have one of its two processes serve it again */
+#define PROBE_NS UINT64_C(250000000)     /* for a machine to accept the TCP connection of a probe */
 #define PAUSE_MS 50 /* between two looks at them */
 
 uint64_t exchange_deadline(uint64_t timeout_ns)
@@ -57,6 +59,8 @@ static enum mcomp_status connect_to(struct exchange *exchange, const struct sock
 {
     struct channel *channel = &exchange->channel;
     enum mcomp_status status = connector_start(channel, address, length, err);
+    if (status == MCOMP_OK && exchange->is_probe)
+        status = blocking_wait(channel, POLLOUT, limit_of(exchange, MIN(deadline_ns, exchange_deadline(PROBE_NS))), err);
     if (status == MCOMP_OK)
         status = blocking_finish_connect(channel, context, exchange->node, limit_of(exchange, deadline_ns), err);
     if (status != MCOMP_OK)
@@ -122,14 +126,17 @@ static enum mcomp_status open_either(struct exchange *exchange, struct tls_conte
 {
     uint64_t begin_ns = clock_mono_ns(), left_ns = deadline_ns > begin_ns ? deadline_ns - begin_ns : 0;
     uint64_t patience_ns = left_ns / 2 < CHANGING_NS ? left_ns / 2 : CHANGING_NS, each_ns = patience_ns / 2;
-    bool answered[2];
+    bool answered[2], was_probe;
+    exchange->is_probe = true; /* so that a machine that is off does not delay the connection to the other one */
     do {
         for (int second = 0; second < 2; second++) {
             exchange->second = second;
             if (open_acting(exchange, context, clock_mono_ns() + each_ns, &answered[second], err) == MCOMP_OK)
                 return MCOMP_OK;
         }
-    } while ((answered[0] || answered[1]) && exchange_pause(exchange->proxy, PAUSE_MS) && clock_mono_ns() < begin_ns + patience_ns);
+        was_probe = exchange->is_probe;
+        exchange->is_probe = false;
+    } while ((answered[0] || answered[1] || was_probe) && exchange_pause(exchange->proxy, PAUSE_MS) && clock_mono_ns() < begin_ns + patience_ns);
     exchange->second = answered[1] && !answered[0];
     return open_one(exchange, context, deadline_ns, err);
 }
@@ -166,6 +173,13 @@ enum mcomp_status exchange_open_process(struct exchange *exchange, const struct 
                                         uint64_t deadline_ns, struct err *err)
 {
     *exchange = (struct exchange){.config = config, .proxy = proxy, .node = node, .second = second, .channel.fd = -1};
+    return open_exchange(exchange, false, deadline_ns, err);
+}
+
+enum mcomp_status exchange_probe_process(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node, bool second,
+                                         uint64_t deadline_ns, struct err *err)
+{
+    *exchange = (struct exchange){.config = config, .proxy = proxy, .node = node, .second = second, .is_probe = true, .channel.fd = -1};
     return open_exchange(exchange, false, deadline_ns, err);
 }
 

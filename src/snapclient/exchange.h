@@ -40,6 +40,7 @@ struct exchange {
     const struct exchange_proxy *proxy; /* borrowed; may be NULL */
     uint32_t node;
     bool second;            /* it is to the snapshot process beside the node's second server */
+    bool is_probe;          /* see exchange_probe_process() */
     struct channel channel; /* owned */
     uint64_t id;          /* of the last request */
     struct blocking_input input;
@@ -53,6 +54,10 @@ MUST_CHECK enum mcomp_status exchange_open(struct exchange *exchange, const stru
 /** Like exchange_open(), but for a node with two snapshot processes, connects to the given one, whether or not it acts for the node. */
 MUST_CHECK enum mcomp_status exchange_open_process(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node,
                                                    bool second, uint64_t deadline_ns, struct err *err);
+/** Like exchange_open_process(), but gives up with DEADLINE_EXCEEDED after a fraction of a second if the machine does not respond at all. The kernel
+ *  responds even for a busy process, but the machine may also be far away, so a caller that needs the process must try again with the other function. */
+MUST_CHECK enum mcomp_status exchange_probe_process(struct exchange *exchange, const struct config *config, const struct exchange_proxy *proxy, uint32_t node,
+                                                    bool second, uint64_t deadline_ns, struct err *err);
 void exchange_close(struct exchange *exchange);
 
 /** Send a request; its id and grid are filled in here. Errors: as of open; the connection is of no more use. */

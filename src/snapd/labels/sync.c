@@ -10,13 +10,14 @@
 #include "snapd/exchange.h"
 #include "snapd/labels/store.h"
 
-#define PROBE_NS UINT64_C(2000000000) /* timeout of the first attempt, which is all that a dead standby costs */
+#define PROBE_NS UINT64_C(2000000000) /* timeout of the first attempt, which is all that a hung standby costs */
 
 /** The queries for each node's home and second process. */
 struct queries {
     const struct config *config;
     const struct exchange_proxy *proxy;
     uint32_t nodes;
+    bool has_retry; /* a process that times out is asked again if it is needed */
     struct node_query side[2][GRID_NODES_MAX];
 };
 
@@ -64,6 +65,7 @@ static void send_requests(struct queries *queries, const exchange_request *reque
         for (uint32_t node = 0; node < queries->nodes; node++) {
             struct node_query *query = &queries->side[side][node];
             query->is_pinned = true;
+            query->is_probe = queries->has_retry && !is_retry && count_processes(queries, node) == 2;
             query->second = side;
             if (side < count_processes(queries, node) &&
                 (!is_retry || (query->err.code == MCOMP_DEADLINE_EXCEEDED && !is_covered(queries, node))))
@@ -147,6 +149,7 @@ void label_sync_run(struct label_sync *sync, struct snapd *snapd, const struct e
     if (queries && (records || !sync->change) && label_table_merge(&sync->table, &change, &err) == MCOMP_OK) {
         queries->config = snapd->config;
         queries->proxy = proxy;
+        queries->has_retry = sync->retry_ns > 0;
         queries->nodes = config_node_count(snapd->config);
         exchange_tables(sync, queries, records);
     } else {

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import shutil
+import socket
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -49,6 +50,15 @@ def listed_labels(grid, node=0, who=None):
 
 def label_file(grid, node):
     return Path(grid.snapshot_directory(node), f"{grid.name}@{node}.labels")
+
+
+@contextlib.contextmanager
+def ignoring_connections(port):
+    """Leaves connection attempts unanswered, like a machine that is off. Linux does so while a listener's queue is full."""
+    with socket.create_server(("127.0.0.1", port), backlog=0), socket.socket() as filler:
+        filler.setblocking(False)
+        filler.connect_ex(("127.0.0.1", port))
+        yield
 
 
 def wait_for_files(grid, nodes, names):
@@ -201,8 +211,9 @@ class OneMachine(unittest.TestCase):
             grid.kill_process(0, HOME)
             grid.kill_snapshot_process(0, HOME)
             grid.mcomp("write", 0, stdin=b"later")
-            grid.mcomp("snapshot", "now", "--label", "best")
-            grid.mcomp("snapshot", "unlabel", "deleted")
+            with ignoring_connections(grid.snapshot_port(0)):
+                grid.mcomp("snapshot", "now", "--label", "best")
+                grid.mcomp("snapshot", "unlabel", "deleted")
             grid.start_snapshot_processes((0, HOME))
             wait_until(lambda: not listed_labels(grid), what="the standby's old files to lose their labels")
             self.assertEqual(grid.mcomp("snapshot", "read", "best", 0, 5).stdout, b"later")
