@@ -593,18 +593,22 @@ Mcomp__V1__Part dict_part_to_message(const struct wire_part *part)
     return message;
 }
 
-/** Compares a part's format with the expected one, or adopts it. */
+enum mcomp_status dict_report_other_format(struct mcomp_error *error)
+{
+    return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
+                     "the table has another description than expected: 'mcomp table list' shows it");
+}
+
+/** Adopts a part's format, unless it is incompatible with the expected one. */
 static enum mcomp_status check_table(struct table_format *expected, const struct table_format *found,
                                      struct mcomp_error *error)
 {
     if (found->width == 0)
         return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE, "this is not a table");
-    if (expected->width == 0)
-        *expected = *found;
-    if (table_formats_match(expected, found))
-        return MCOMP_OK;
-    return error_set(error, MCOMP_FAILED_PRECONDITION, 0, MCOMP_NO_NODE,
-                     "the table has another description than expected: 'mcomp table list' shows it");
+    if (expected->width != 0 && !table_format_can_replace(expected, found))
+        return dict_report_other_format(error);
+    *expected = *found;
+    return MCOMP_OK;
 }
 
 enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args,

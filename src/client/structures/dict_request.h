@@ -64,7 +64,8 @@ struct open_part_args {
     bool create; /* initialize the structure if the region is empty */
     bool keep;   /* see OpenPart.keep */
     enum location_kind kind;
-    /* NULL unless the dictionary is a table. The part must have this format, which a width of 0 takes from the part. */
+    /* NULL unless the dictionary is a table. A new part gets this format. The format of an existing part must be able
+     * to replace it, unless its width is 0, and is stored here. */
     struct table_format *table;
     bool cache;                    /* for a new dictionary: evict entries when full */
     uint32_t parts;                /* for a new dictionary: number of parts; 0 means 1 */
@@ -87,6 +88,9 @@ struct open_part_args {
  *  has changed. */
 MUST_CHECK enum mcomp_status dict_open_part(struct mcomp *grid, struct wire_part *part, struct open_part_args *args,
                                             uint32_t timeout_ms, struct mcomp_error *error);
+
+/** Reports that a table does not have the expected format. Returns FAILED_PRECONDITION. */
+enum mcomp_status dict_report_other_format(struct mcomp_error *error);
 
 #define DICT_COUNTED_PARTS_MAX 64u
 

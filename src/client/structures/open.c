@@ -155,7 +155,7 @@ static enum mcomp_status adopt_surviving_parts(const struct mcomp_dict *dict, st
     bool exists = now && region_is_same(&now->info, &first->region);
     for (size_t i = 0; i < directory.count && exists && status == MCOMP_OK; i++) {
         const struct mcomp_region_info *info = &directory.entries[i].info;
-        struct open_part_args survivor = {.kind = dict->location.kind, .table = dict->table};
+        struct open_part_args survivor = {.kind = dict->location.kind, .table = args->table};
         uint32_t number = directory.entries[i].state == REGION_IN_USE && info->id > first->region.id
                               ? region_part_number(info, base_name)
                               : 0;
@@ -199,7 +199,6 @@ static enum mcomp_status open_part(const struct mcomp_dict *dict, bool may_creat
     args->region_epoch = found->region_epoch;
     args->kind = dict->location.kind;
     args->cache = dict->cache;
-    args->table = dict->table;
     args->parts = found->number ? 1 : dict->nodes;
     args->attempts = dict->attempts;
     args->expected_bytes = found->expected_bytes;
@@ -274,7 +273,7 @@ static enum mcomp_status find_other_parts(struct mcomp_dict *dict, const struct 
             later[number - 1] = locate_equal_part(&found.entry->info, first->part.id, number, all->state.parts);
             continue;
         }
-        struct open_part_args args = {.count = all->count};
+        struct open_part_args args = {.count = all->count, .table = all->table};
         enum mcomp_status status = find_region(dict, first, &found, deadline_ns, error);
         if (status == MCOMP_OK && found.is_ranged)
             return diagnose_foreign_part(dict, first, &found, deadline_ns, error);
@@ -399,6 +398,16 @@ static enum mcomp_status locate_unsplit(struct mcomp_dict *dict, struct region_p
     return status;
 }
 
+/** Completes the first lookup of a table, which has found `format`. Later lookups leave the handle's format alone,
+ *  since other threads read it. Errors: FAILED_PRECONDITION if the program has asked for another. */
+static enum mcomp_status accept_format(struct mcomp_dict *dict, const struct table_format *format,
+                                       struct mcomp_error *error)
+{
+    if (dict->table->width == 0)
+        *dict->table = *format;
+    return dict->must_exist || table_formats_match(dict->table, format) ? MCOMP_OK : dict_report_other_format(error);
+}
+
 /** Tries once to look up all parts, and caches their locations. Errors: ABORTED if regions changed concurrently. */
 static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_part_args *args, uint64_t deadline_ns,
                                         struct mcomp_error *error)
@@ -409,7 +418,9 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
     struct region_matches matches;
     struct region_parts parts = {0};
     struct err err;
-    *args = (struct open_part_args){.count = args->count};
+    /* A missing part must be created with the format of the other parts, whose seed may be newer than the handle's. */
+    struct table_format format = dict->table ? *dict->table : (struct table_format){0};
+    *args = (struct open_part_args){.count = args->count, .table = dict->table ? &format : NULL};
     enum mcomp_status status = region_look_up(&call, dict->region, REGION_ANY_NODE, &matches);
     if (status == MCOMP_OK && region_list_parts(&matches.directory, dict->region, &parts, &err) != MCOMP_OK)
         status = set_error(error, &err);
@@ -420,7 +431,8 @@ static enum mcomp_status find_all_parts(struct mcomp_dict *dict, struct open_par
     for (uint32_t i = 0; i < parts.count && status == MCOMP_PERMISSION_DENIED; i++)
         status = region_explain_denial(&call, &parts.entry[i]->info);
     region_directory_free(&matches.directory);
-    return status;
+    args->table = NULL;
+    return status == MCOMP_OK && dict->table ? accept_format(dict, &format, error) : status;
 }
 
 enum mcomp_status structure_locate(struct mcomp_dict *dict, struct open_part_args *args, uint32_t timeout_ms,

@@ -14,7 +14,7 @@ struct mcomp_dict {
     struct mcomp *grid;                 /* borrowed */
     struct structure_location location; /* its `kind` must be set before structure_handle_open() */
     bool cache;                         /* the dictionary is a cache */
-    struct table_format *table;         /* borrowed; as in struct open_part_args */
+    struct table_format *table;         /* borrowed; NULL unless this is a table. A width of 0 accepts any format */
     uint32_t nodes;                     /* node count of a new dictionary; 0 means 1 */
     uint32_t attempts;                  /* attempts per job that a job queue must have; 0 for any */
     bool must_exist;

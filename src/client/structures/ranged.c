@@ -16,6 +16,7 @@ struct ranged_lookup {
     struct region_call call;
     uint64_t deadline_ns;
     struct region_parts parts;
+    struct table_format *table;    /* borrowed; as in struct open_part_args */
     bool count;                    /* count the entries of all parts */
     uint64_t seed;                 /* 0 until a part has been opened */
     struct mcomp_dict_state state; /* the sums over the opened parts */
@@ -54,7 +55,7 @@ static enum mcomp_status open_part(struct ranged_lookup *lookup, uint32_t index,
                                   .region = entry->info.name,
                                   .kind = LOCATION_DICT,
                                   .cache = lookup->dict->cache,
-                                  .table = lookup->dict->table,
+                                  .table = lookup->table,
                                   .range = entry->range,
                                   .count = lookup->count};
     enum mcomp_status status = fetch_epoch(lookup, entry, &args.region_epoch);
@@ -159,6 +160,7 @@ enum mcomp_status ranged_locate(struct mcomp_dict *dict, const struct region_par
         .call = {.grid = dict->grid, .timeout_ms = region_io_remaining_ms(deadline_ns), .error = error},
         .deadline_ns = deadline_ns,
         .parts = *parts,
+        .table = args->table,
         .count = args->count};
     enum mcomp_status status = open_parts(&lookup);
     if (status == MCOMP_OK)

@@ -95,6 +95,16 @@ bool table_formats_match(const struct table_format *a, const struct table_format
            a->beta1 == b->beta1 && a->beta2 == b->beta2 && a->track_idle == b->track_idle;
 }
 
+bool table_format_can_replace(const struct table_format *old, const struct table_format *next)
+{
+    struct table_format expected = *old;
+    if (!old->optimizer) {
+        expected.seed = next->seed;
+        expected.scale = next->scale;
+    }
+    return table_formats_match(&expected, next);
+}
+
 /* ---- ids ---- */
 
 bool table_id_is_valid(const struct table_format *format, struct table_id id)

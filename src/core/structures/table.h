@@ -58,6 +58,10 @@ MUST_CHECK enum mcomp_status table_format_parse(const struct dict *dict, const u
 /** Returns true if the formats are equal, except perhaps for the learning rate. */
 bool table_formats_match(const struct table_format *a, const struct table_format *b);
 
+/** Returns true if a table of the format `next` may replace one of the format `old` while that has open handles. The
+ *  formats must match, but a table without an optimizer may get another seed and scale, which only servers use. */
+bool table_format_can_replace(const struct table_format *old, const struct table_format *next);
+
 /** Returns the number of floats in a row: its weights and its state. */
 static inline uint32_t table_row_floats(const struct table_format *format)
 {

@@ -109,13 +109,14 @@ static void report_other_options(const char *name, const struct table_format *ta
     const bool has_other_type = target->weight_type != restored->weight_type;
     const bool has_other_optimizer = target->optimizer != restored->optimizer || target->epsilon != restored->epsilon ||
                                      target->beta1 != restored->beta1 || target->beta2 != restored->beta2;
+    const bool has_other_seed = target->optimizer && target->seed != restored->seed;
     const bool is_other_table =
-        target->width != restored->width || target->id_type != restored->id_type || target->seed != restored->seed;
+        target->width != restored->width || target->id_type != restored->id_type || has_other_seed;
     char list[80];
     snprintf(list, sizeof list, "%s%s%s%s%s%s%s", target->width != restored->width ? ", width" : "",
              target->id_type != restored->id_type ? ", ids" : "", has_other_type ? ", dtype" : "",
-             has_other_optimizer ? ", optimizer" : "", target->seed != restored->seed ? ", seed" : "",
-             target->scale != restored->scale ? ", scale" : "",
+             has_other_optimizer ? ", optimizer" : "", has_other_seed ? ", seed" : "",
+             target->optimizer && target->scale != restored->scale ? ", scale" : "",
              target->track_idle != restored->track_idle ? ", track_idle" : "");
     const char *remedy = is_other_table || !(has_other_type || has_other_optimizer) ? ""
                          : !target->optimizer                                       ? "give the target's dtype, "
@@ -132,7 +133,7 @@ enum mcomp_status table_staging_check_target(const struct table_staging *staging
 {
     struct mcomp_table *table = NULL;
     const enum mcomp_status status = mcomp_table_open(staging->grid, staging->name, &table, staging->timeout_ms, error);
-    const bool differs = status == MCOMP_OK && !table_formats_match(format, &table->format);
+    const bool differs = status == MCOMP_OK && !table_format_can_replace(&table->format, format);
     if (differs)
         report_other_options(staging->name, &table->format, format, error);
     mcomp_table_close(table);

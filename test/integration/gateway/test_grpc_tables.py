@@ -71,6 +71,7 @@ class Tables(GatewayCase):
         grid = self.enterContext(mcomp.Grid(real.config, timeout=PATIENCE_S))
         table = grid.table("t", 1)
         table[[1, 2]] = 1
+        retrained = grid.table("retrained", 1, optimizer=mcomp.SGD(1))
         name = repeat_if_late(lambda: grid.take_snapshot(label="v1")).name
         table[[1]] = 2
         for fields in ({}, {"tables": []}, {"tables": [{"source": "t"}], "whole_grid": True}):
@@ -82,6 +83,9 @@ class Tables(GatewayCase):
         restored = client.RestoreSnapshot(name="v1", tables=tables, weight_type="WEIGHT_TYPE_FLOAT16")
         self.assertEqual((restored.snapshot.name, restored.rows, grid.table("live").dtype), (name, [2], "float16"))
         self.assertEqual([client.GetRows(table=one, ids=[1]).weights for one in ("t", "live")], [[2], [1]])
+        tables = [{"source": "retrained", "target": "live"}]  # with another seed and scale
+        client.RestoreSnapshot(name="v1", tables=tables, weight_type="WEIGHT_TYPE_FLOAT16")
+        self.assertEqual(client.GetRows(table="live", ids=[1]).weights, retrained[1].tolist())
         client.RestoreSnapshot(name=name, whole_grid=True)
         self.assertEqual(client.GetRows(table="t", ids=[1]).weights, [1])
         self.assert_refused(Status.NOT_FOUND, "no such table", client.GetRows, table="live", ids=[1])

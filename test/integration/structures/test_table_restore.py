@@ -122,6 +122,18 @@ class Restoring(SharedGrid):
                 self.grid.restore_snapshot(snapshot, tables=[name])
                 self.assert_same_rows(table, before)
 
+    def test_models_with_different_seeds_are_published_under_one_name(self) -> None:
+        models = [self.grid.table(f"model {i}", 4, optimizer=mcomp.SGD(1), scale=i + 1) for i in range(2)]
+        for model in models:
+            model[[0]] = self.draw(1, 4).astype("f2")
+        take_snapshot(self.grid, "v1")
+        self.grid.restore_snapshot("v1", tables={"model 0": "live"}, dtype="float16")
+        live, ids = self.grid.table("live"), np.arange(50)
+        for model in models[::-1]:
+            self.grid.restore_snapshot("v1", tables={model.name: "live"}, dtype="float16")
+            assert_array_equal(live[ids], model[ids])
+        self.assertRaisesRegex(mcomp.FailedPrecondition, "seed", self.grid.table, "live", 4, seed=1)
+
     def test_several_tables_are_restored_with_asyncio(self) -> None:
         first, second = self.grid.table("first", 1, seed=1), self.grid.table("second", 1, seed=1)
         first[[1]], second[[1, 2]] = 1, 2
@@ -154,6 +166,8 @@ class Restoring(SharedGrid):
         table = self.grid.table("t", 2)
         table[[1]] = 1e6
         self.grid.table("other", 3)
+        for name in "first", "second":
+            self.grid.table(name, 2, optimizer=mcomp.SGD(1))
         self.addCleanup(self.grid.dict("d").drop)
         self.grid.dict("d")["key"] = 1
         path = self.grid.fetch_snapshot(take_snapshot(self.grid, "v1"), self.real.path("copy"))
@@ -168,7 +182,8 @@ class Restoring(SharedGrid):
             (mcomp.NotFound, "missing", "v1", {"tables": ["t", "missing"]}),
             (mcomp.FailedPrecondition, "table", "v1", {"tables": ["t", "d"]}),
             (mcomp.FailedPrecondition, "no table now", "v1", {"tables": {"t": "d"}}),
-            (mcomp.FailedPrecondition, r"other options.*\(width, seed\): restore", "v1", {"tables": {"other": "t"}}),
+            (mcomp.FailedPrecondition, r"other options.*\(width\): restore", "v1", {"tables": {"other": "t"}}),
+            (mcomp.FailedPrecondition, r"\(seed\): restore", "v1", {"tables": {"first": "second"}}),
             (mcomp.FailedPrecondition, r"\(dtype\): give", "v1", {"tables": ["t"], "dtype": "bfloat16"}),
             (mcomp.OutOfRange, "float16", "v1", {"tables": {"t": "small"}, "dtype": "float16"}),
         ):

@@ -121,7 +121,10 @@ class TableParts(Structure):
         if not found.HasField("table"):
             raise FailedPrecondition(f"{self.name} is not a table")
         description = Description.from_message(found.table)
-        difference = description.find_difference(self.expected)
+        expected = self.expected
+        if self.table_id and not description.optimizer:  # a publication may have brought another seed and scale
+            expected = {**expected, "seed": description.seed, "scale": description.scale}
+        difference = description.find_difference(expected)
         if difference:
             raise FailedPrecondition(f"the table {self.name} has {difference}")
         self.description, self.expected = description, description._asdict()
