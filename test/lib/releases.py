@@ -11,8 +11,6 @@ import unittest
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from lib.grid import program
-
 TOP = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 COMMITS = {
     "0.1": "4b86369",
@@ -30,7 +28,8 @@ LAST = list(COMMITS)[-1]
 
 @contextmanager
 def _locked_cache() -> Iterator[str]:
-    cache = os.path.abspath(os.path.join(os.path.dirname(program("mcomp")), "..", "..", "test", "releases"))
+    build = os.environ.get("MCOMP_BUILD") or os.path.join(TOP, "build", "release")
+    cache = os.path.abspath(os.path.join(build, "test", "releases"))
     os.makedirs(cache, exist_ok=True)
     with open(os.path.join(cache, "lock"), "wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
