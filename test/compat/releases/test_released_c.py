@@ -17,7 +17,9 @@ from lib import case
 PROGRAMS = ("*_user.c", "dict_reader.c", "lock_steps.c", "transfers.c")
 TESTS = ("test_*_library.py", "test_open_regions.py", "test_locks.py", "test_transfers.py")
 WORDING_CHECK = re.compile(r'!?strstr\(error\.text, "[^"\\]*"\)(?! \+)')  # messages may change, unlike statuses
-UPGRADE_STEPS: list[tuple[str, str, str]] = []
+UPGRADE_STEPS: list[tuple[str, str, str]] = [
+    ("worker_user", r'"d", NULL, &replacement', '"d", &(struct mcomp_jobs_options){.attempts = 2}, &replacement'),
+]
 
 
 def find(tree: Path, patterns: tuple[str, ...]) -> list[Path]:

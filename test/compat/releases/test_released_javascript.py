@@ -16,6 +16,11 @@ BUILT = BUILD / "clients" / "node" / "clients" / "node"
 UPGRADE_STEPS: list[tuple[str, str, str]] = [
     ("idioms", r".*exists with attempts.*\n", ""),
     ("jobs", r'"work", \{leaseMs', '"work", {attempts: 10000, leaseMs'),
+    (
+        "snapshots",
+        r"assert\.match\(\(await (restoreToFakeGrid\(file, 1, 64\))\)\.regionsLost!",
+        r"await assert.rejects(\1",
+    ),
 ]
 
 

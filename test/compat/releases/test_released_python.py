@@ -19,6 +19,12 @@ UPGRADE_STEPS: list[tuple[str, str, str]] = [
     ("test_habits", r'\["attempts=5", ', "["),
     ("test_first_use", r'(?s)grid\.jobs\("again", attempts=77\)\.put\(1\)(.*?call_count), 2', r"\1, 1"),
     ("test_near_cache", r"pickle\.dumps\(self\.view", r"\g<0>.shared()"),
+    # This test patches the library's own restore, which only a local file still uses.
+    (
+        "test_snapshots",
+        r"(refuse requests until.*\s+\):\s+await grid\.restore_snapshot)\(taken\)",
+        r"\1(self.path(taken))",
+    ),
 ]
 
 
