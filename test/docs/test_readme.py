@@ -197,13 +197,15 @@ class Readme(unittest.TestCase):
         results = [printed("docs/use/transactions.md"), ("mcomp dict get mails count", "1\n"), ("mcomp add ana 0", "60\n"), ("mcomp add bo 0", "40\n")]
         self.check_on_dev_grid(session("docs/use/transactions.md") + results, 4)
 
-    def test_guide_with_own_servers(self):
+    def test_guide_with_own_servers(self, has_c_library=True):
         self.write_config()
         steps = [("rm -f ops.log", "")]
         headings = "Run the servers yourself", "From C", "The operation log", "Crash a server", "Snapshots"
         for command, shown in session("docs/start/guide.md", *headings):
             if command.startswith("cc "):  # the build has compiled it, with the library's options
                 steps.append((f"ln -sf {shlex.quote(ACROSS)} across", ""))
+            elif command.endswith("./across") and not has_c_library:  # the guide's alternative for the tarball
+                steps.append(("mcomp write 0x3fffffd --text across", ""))
             elif command.endswith(" ops.log"):  # lines arrive late and in any order, and their time and client vary
                 wait = f"SECONDS=0; until (($({command} | wc -l) > 1 || SECONDS > {PATIENCE_S:.0f})); do sleep 0.1; done"
                 steps.append((f"{wait}; {command} | cut -d' ' -f3- | sort", re.sub(r"(?m)^\S+ \S+ ", "", shown)))

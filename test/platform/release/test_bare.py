@@ -69,7 +69,7 @@ class Guide(unittest.TestCase):
         self.pages.test_guide()
 
     def test_with_own_servers(self) -> None:
-        self.pages.test_guide_with_own_servers()
+        self.pages.test_guide_with_own_servers(has_c_library=False)
 
 
 class Programs(unittest.TestCase):
