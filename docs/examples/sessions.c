@@ -69,6 +69,8 @@ int main(int argc, char **argv)
         mcomp_dict_open(grid, "sessions", NULL, &sessions, MCOMP_TIMEOUT_DEFAULT, &error) != MCOMP_OK)
         return fprintf(stderr, "%s\n", error.text), 1;
     address.sin_port = htons((uint16_t)strtoul(argv[1], NULL, 10));
+    if (listener < 0)
+        return perror("cannot create a socket"), 1;
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
     if (bind(listener, (struct sockaddr *)&address, sizeof address) < 0 || listen(listener, 128) < 0)
         return perror("cannot listen"), 1;

@@ -45,7 +45,7 @@ uint64_t cgroup_find_lowest(const char *proc, const char *root, const char *cont
     if (!file)
         return lowest;
     while (fgets(line, sizeof line, file)) { /* "4:memory:/a/b", or in version 2 "0::/a/b" */
-        line[strcspn(line, "\n")] = 0;
+        *strchrnul(line, '\n') = 0;
         char *path = line;
         (void)strsep(&path, ":");
         char *controllers = strsep(&path, ":");
