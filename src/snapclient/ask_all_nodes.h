@@ -16,7 +16,7 @@ struct node_query {
     struct err err;
     bool second;    /* The last request went to the snapshot process of the node's second process. */
     bool is_pinned; /* Requests go to that process, and not to the one that acts for the node. */
-    bool is_probe;  /* A pinned query connects with exchange_probe_process(). */
+    bool is_probe;  /* With is_pinned: give up quickly if the machine does not respond at all. */
 };
 
 /** Sends the request to every node that has not responded yet. `node` has one element per grid node. Blocks until all

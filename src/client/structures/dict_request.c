@@ -599,7 +599,7 @@ enum mcomp_status dict_report_other_format(struct mcomp_error *error)
                      "the table has another description than expected: 'mcomp table list' shows it");
 }
 
-/** Adopts a part's format, unless it is incompatible with the expected one. */
+/** Copies the format that a node has reported to `expected`. Fails if the two formats are incompatible. */
 static enum mcomp_status check_table(struct table_format *expected, const struct table_format *found,
                                      struct mcomp_error *error)
 {
